@@ -1,7 +1,5 @@
 #include "store/lazy_store.h"
 
-#include <pthread.h>
-
 #include <algorithm>
 #include <utility>
 
@@ -13,15 +11,11 @@ namespace curvefs::object {
 
 LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why)
     : ForwardingStore(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
-  prober_ = std::thread([this] {
-    ::pthread_setname_np(::pthread_self(), "store-probe");
-    RunProbes();
-  });
+  prober_.Schedule();
 }
 
 LazyStore::~LazyStore() {
   GiveUp();
-  prober_.join();
 }
 
 void LazyStore::GiveUp() {
@@ -30,31 +24,22 @@ void LazyStore::GiveUp() {
   changed_.NotifyAll();
 }
 
-bool LazyStore::Sleep(Duration pause) {
-  const SteadyTime until = Clock::System().Steady() + pause;
+void LazyStore::Probe() {
+  if (MutexLock lock(mu_); stop_) return;
+  Status s = options_.probe();
   MutexLock lock(mu_);
-  while (!stop_ && changed_.WaitUntil(mu_, until)) {
+  if (s.ok()) {
+    LogInfo("the data store is now reachable");
+    reached_.store(true, std::memory_order_release);
+    changed_.NotifyAll();
+    return;
   }
-  return !stop_;
-}
-
-void LazyStore::RunProbes() {
-  bool logged = false;
-  for (Duration pause = options_.initial_backoff; Sleep(pause);
-       pause = std::min(2 * pause, options_.max_backoff)) {
-    Status s = options_.probe();
-    MutexLock lock(mu_);
-    if (s.ok()) {
-      LogInfo("the data store is now reachable");
-      reached_.store(true, std::memory_order_release);
-      changed_.NotifyAll();
-      return;
-    }
-    // The store is reachable but unusable, which needs an operator.
-    if (s.code() != Code::kUnavailable && !std::exchange(logged, true))
-      LogError("the data store is reachable but cannot be used", {{"error", s}});
-    last_error_ = std::move(s);
-  }
+  // The store is reachable but unusable, which needs an operator.
+  if (s.code() != Code::kUnavailable && !std::exchange(logged_, true))
+    LogError("the data store is reachable but cannot be used", {{"error", s}});
+  last_error_ = std::move(s);
+  backoff_ = std::min(2 * backoff_, options_.max_backoff);
+  prober_.ScheduleAt(Clock::System().Steady() + backoff_);
 }
 
 Status LazyStore::WaitUntilReachable() {

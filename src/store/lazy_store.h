@@ -8,16 +8,16 @@
 #include <atomic>
 #include <functional>
 #include <memory>
-#include <thread>
 
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
 #include "store/forwarding_store.h"
 
 namespace curvefs::object {
 
 struct LazyStoreOptions {
-  // Checks that the store works and belongs to this file system. Called by one thread; may block.
+  // Checks that the store works and belongs to this file system. Called by one thread at a time; may block.
   std::function<Status()> probe;
   Duration timeout = std::chrono::seconds(60);  // How long an operation waits for the store.
   // The pause between probes doubles from the first value to the second.
@@ -47,8 +47,7 @@ class LazyStore final : public ForwardingStore {
   Result<Timestamp> StoreTime() override { return ObjectStore::StoreTime(); }  // Waits in Put.
 
  private:
-  void RunProbes();
-  bool Sleep(Duration pause);   // Returns false after GiveUp.
+  void Probe();
   Status WaitUntilReachable();  // Returns ok once the store may be used.
 
   const LazyStoreOptions options_;
@@ -59,7 +58,9 @@ class LazyStore final : public ForwardingStore {
   Status last_error_ CURVEFS_GUARDED_BY(mu_);          // The error of the last probe.
   SteadyTime timed_out_at_ CURVEFS_GUARDED_BY(mu_){};  // When WaitUntilReachable last timed out.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread prober_;
+  bool logged_ CURVEFS_GUARDED_BY(mu_) = false;
+  Duration backoff_ CURVEFS_GUARDED_BY(mu_) = options_.initial_backoff;
+  DeferredTask prober_{options_.initial_backoff, [this] { Probe(); }};
 };
 
 }  // namespace curvefs::object

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "client/data/extents.h"
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
 
@@ -52,13 +52,12 @@ bool IsPackableStagedData(const meta::ChunkState& load, const std::vector<meta::
 
 Compactor::Compactor(const DataPart& shared)
     : DataPart(shared), repacker_(shared, [this] { return stopping(); }) {
-  thread_ = Thread([this] { Run(); });
-  thread_.SetName("cfs-compact");
+  task_.ScheduleAt(next_repack_);
 }
 
 Compactor::~Compactor() {
   RequestStop();
-  thread_.Join();
+  task_.Stop();
 }
 
 void Compactor::RequestStop() {
@@ -66,7 +65,7 @@ void Compactor::RequestStop() {
     MutexLock lock(mu_);
     stop_ = true;
   }
-  work_.NotifyAll();
+  unthrottled_.NotifyAll();
 }
 
 void Compactor::OnRecordsAppended(InodeId inode, const std::vector<meta::ChunkState>& loads) {
@@ -109,8 +108,9 @@ void Compactor::Schedule(const ChunkKey& chunk, SteadyTime due, uint64_t staged)
     jobs_[chunk] = {due, clock_.Steady() + kMaxPostponeIdlePeriods * options_.idle, staged};
     staged_ += staged;
   }
-  const auto added = jobs_by_time_.emplace(due, chunk);
-  if (added == jobs_by_time_.begin() || TooMuchStaged()) work_.NotifyOne();
+  jobs_by_time_.emplace(due, chunk);
+  task_.ScheduleAt(TooMuchStaged() ? SteadyTime() : due);
+  if (TooMuchStaged()) unthrottled_.NotifyOne();
 }
 
 // Schedules the chunk unless it is already scheduled. Without a retry, staged data that could not be moved
@@ -163,12 +163,12 @@ void Compactor::Finish(Duration timeout) {
   const SteadyTime now = clock_.Steady();
   jobs_by_time_.clear();
   for (auto& [chunk, job] : jobs_) jobs_by_time_.emplace(job.latest = job.due = now, chunk);
-  work_.NotifyOne();
+  task_.FlushNow();
   while (!store_failing && (compacting_ || (!jobs_by_time_.empty() && jobs_by_time_.begin()->first <= now)) &&
          batch_done_.WaitUntil(mu_, now + timeout)) {
   }
   finished_ = true;
-  work_.NotifyOne();
+  unthrottled_.NotifyOne();
   // Give an upload in flight a moment to commit its record while the metadata is still available.
   for (const SteadyTime until = clock_.Steady() + kPause;
        !store_failing && compacting_ && batch_done_.WaitUntil(mu_, until);) {
@@ -177,10 +177,8 @@ void Compactor::Finish(Duration timeout) {
 
 void Compactor::Run() {
   RelockableMutexLock lock(mu_);
-  SteadyTime next_repack = clock_.Steady() + options_.idle, backoff_until;
-  Duration pause = kNow;
   while (!stop_ && !finished_) {
-    if (clock_.Steady() >= next_repack) {
+    if (clock_.Steady() >= next_repack_) {
       compacting_ = true;
       lock.Unlock();
       io_.DeleteDeferred();
@@ -188,21 +186,15 @@ void Compactor::Run() {
       lock.Lock();
       compacting_ = false;
       batch_done_.NotifyAll();
-      next_repack = clock_.Steady() + options_.idle;
+      next_repack_ = clock_.Steady() + options_.idle;
       continue;
     }
-    if (jobs_by_time_.empty()) {
-      work_.WaitUntil(mu_, next_repack);
-      continue;
-    }
+    if (jobs_by_time_.empty()) return task_.ScheduleAt(next_repack_);
     // If too much data is staged, the oldest chunks are compacted before they are due.
     const bool over_limit = TooMuchStaged();
     const SteadyTime next =
-        std::min(jobs_by_time_.begin()->first, over_limit ? backoff_until : SteadyTime::max());
-    if (next > clock_.Steady()) {
-      work_.WaitUntil(mu_, std::min(next, next_repack));
-      continue;
-    }
+        std::min(jobs_by_time_.begin()->first, over_limit ? backoff_until_ : SteadyTime::max());
+    if (next > clock_.Steady()) return task_.ScheduleAt(std::min(next, next_repack_));
     const auto due = PopDueJobs(over_limit);
     compacting_ = true;
     lock.Unlock();
@@ -216,8 +208,8 @@ void Compactor::Run() {
       if (job.goal() == CompactionGoal::kSpace)
         ScheduleRetry(chunk, 0);  // No further write may arrive to schedule the full compaction.
     }
-    pause = left.size() < due.size() ? kNow : std::clamp(2 * pause, kPause, 16 * kPause);
-    backoff_until = clock_.Steady() + pause;
+    backoff_ = left.size() < due.size() ? kNow : std::clamp(2 * backoff_, kPause, 16 * kPause);
+    backoff_until_ = clock_.Steady() + backoff_;
   }
 }
 
@@ -270,7 +262,7 @@ Status Compactor::Compact(InodeId inode, uint32_t chunk_index, CompactionGoal go
 // The small extents go into packs first, in the order of `chunks`. Compaction then copies whatever is left.
 std::vector<Status> Compactor::CopyForeign(std::span<const ChunkKey> chunks) {
   constexpr size_t kThreads = 32, kWindow = 128;  // The data of one window is in memory.
-  Workers workers(static_cast<uint32_t>(std::min(kThreads, chunks.size())), "cfs-copy");
+  ParallelLoop workers(static_cast<uint32_t>(std::min(kThreads, chunks.size())));
   const auto records_of = [this](const ChunkKey& chunk) {
     return index_.Records(chunk.first, chunk.second * options_.layout.chunk_size, options_.layout.chunk_size);
   };
@@ -373,7 +365,7 @@ Status Compactor::ReplaceOne(meta::ReplaceRequest replacement) {
 void Compactor::Throttle(Duration time) {
   const SteadyTime until = clock_.Steady() + std::min(time, kPause);
   MutexLock lock(mu_);
-  while (!stop_ && !finished_ && !TooMuchStaged() && work_.WaitUntil(mu_, until)) {
+  while (!stop_ && !finished_ && !TooMuchStaged() && unthrottled_.WaitUntil(mu_, until)) {
   }
 }
 

@@ -11,8 +11,8 @@
 #include "client/data/data_part.h"
 #include "client/data/repacker.h"
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
-#include "common/base/thread.h"
 
 namespace curvefs::data {
 
@@ -80,17 +80,20 @@ class Compactor : private DataPart {
   Repacker repacker_;
 
   mutable Mutex mu_;
-  CondVar work_, batch_done_;
+  CondVar unthrottled_, batch_done_;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   bool finished_ CURVEFS_GUARDED_BY(mu_) = false;    // Finish has run, so nothing more starts.
-  bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // The thread is working on a batch or on packs.
+  bool compacting_ CURVEFS_GUARDED_BY(mu_) = false;  // Run is working on a batch or on packs.
   std::map<ChunkKey, Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   std::multimap<SteadyTime, ChunkKey> jobs_by_time_ CURVEFS_GUARDED_BY(mu_);
   uint64_t staged_ CURVEFS_GUARDED_BY(mu_) = 0;  // The staged bytes of jobs_.
   uint64_t moving_ CURVEFS_GUARDED_BY(mu_) = 0;  // The staged bytes of the current batch.
   // The number of records that the last compaction left, for chunks where it left many.
   std::map<ChunkKey, uint32_t> irreducible_records_ CURVEFS_GUARDED_BY(mu_);
-  Thread thread_;
+  // Only Run uses these.
+  SteadyTime next_repack_ = clock_.Steady() + options_.idle, backoff_until_{};
+  Duration backoff_{};
+  DeferredTask task_{[this] { Run(); }};
 };
 
 }  // namespace curvefs::data

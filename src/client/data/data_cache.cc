@@ -41,16 +41,11 @@ DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOption
     options_.reservation->TrackUnstored(
         [this] { return object::WriteReservation::Unstored{budget_.used(), compactor_.staged_bytes()}; });
   }
-  for (uint32_t n = 0; n < options_.flush_threads; ++n) {
-    threads_.emplace_back([this] { RunFlushThread(); });
-    threads_.back().SetName(fmt::format("cfs-flush-{}", n % 1000).c_str());
-  }
 }
 
 DataCache::~DataCache() {
-  compactor_.RequestStop();  // It must not start new work while the flush threads are being joined.
+  compactor_.RequestStop();  // It must not start new work while the last flushes run.
   queue_.Stop();
-  for (auto& t : threads_) t.Join();
   if (options_.reservation) options_.reservation->TrackUnstored(nullptr);
 }
 
@@ -125,7 +120,7 @@ Status DataCache::WritePiece(InodeId inode, uint64_t offset, const BufferSlice& 
         if (end >= block + options_.layout.block_size &&
             file->dirty.Covers(block, block + options_.layout.block_size))
           queue_.ScheduleFullBlocks(file);
-        if (budget_.under_pressure()) queue_.WakeOne();
+        if (budget_.under_pressure()) queue_.CheckBudget();
         return {};
       }
     }
@@ -142,7 +137,7 @@ Status DataCache::WaitForMemory(uint64_t n, bool overdraw, SteadyTime until) {
   const WaitScope wait(WaitKind::kStore);
   counters_.waits.fetch_add(1, std::memory_order_relaxed);
   budget_.BeginWait();
-  queue_.WakeAll();
+  queue_.CheckBudget();
   return budget_.Wait(n, overdraw, until);
 }
 
@@ -338,19 +333,14 @@ void DataCache::FlushGroup(const std::vector<FilePtr>& group) {
   }
 }
 
-void DataCache::RunFlushThread() {
-  FlushMode mode = FlushMode::kAll;
-  std::vector<FilePtr> group;
-  while (queue_.Claim(&group, &mode)) {
-    if (group.size() == 1) {
-      FlushInBackground(group.front(), mode);
-    } else {
-      FlushGroup(group);
-    }
-    queue_.Unclaim(group);
-    for (FilePtr& f : group) files_.Release(std::move(f));
-    group.clear();
+void DataCache::FlushClaimed(std::vector<FilePtr> group, FlushMode mode) {
+  if (group.size() == 1) {
+    FlushInBackground(group.front(), mode);
+  } else {
+    FlushGroup(group);
   }
+  queue_.Unclaim(group);
+  for (FilePtr& f : group) files_.Release(std::move(f));
 }
 
 }  // namespace curvefs::data

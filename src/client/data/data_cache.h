@@ -9,7 +9,7 @@
 // Memory is bounded. When the write cache is full, Write waits for a flush or fails with the flush's error.
 // If a flush fails, its data becomes dirty again, below any newer writes, and is retried.
 //
-// This class accepts writes and runs the flush threads. FileFlusher, Packer, Reader and Compactor do the I/O.
+// This class accepts writes and starts the flushes. FileFlusher, Packer, Reader and Compactor do the I/O.
 //
 // Thread-safe. A file can have any number of concurrent readers and writers; operations on the same bytes
 // take effect in the order in which they get the file's lock. dirty_file.h gives the lock order.
@@ -28,7 +28,6 @@
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/status.h"
-#include "common/base/thread.h"
 #include "store/object_store.h"
 
 namespace curvefs::data {
@@ -136,7 +135,7 @@ class DataCache {
   ReadCache& read_cache() { return io_.read_cache(); }
 
  private:
-  // Wakes the flush threads and waits until `n` more bytes fit. Fails like Budget::Wait.
+  // Starts flushes, and waits until `n` more bytes fit. Fails like Budget::Wait.
   Status WaitForMemory(uint64_t n, bool overdraw = false, SteadyTime until = SteadyTime::max());
   Status CheckSpace(uint64_t more);
   Status WritePieces(InodeId inode, uint64_t offset, const BufferSlice& data, const WriteOptions& write);
@@ -144,9 +143,9 @@ class DataCache {
   void ScheduleNow(const FilePtr& file);
   void FlushInBackground(const FilePtr& file, FlushMode mode);
   void FlushGroup(const std::vector<FilePtr>& group);
-  void RunFlushThread();
+  void FlushClaimed(std::vector<FilePtr> group, FlushMode mode);
 
-  // Each member refers only to those declared before it, so its threads stop before those are destroyed.
+  // Each member refers only to those declared before it, so its tasks stop before those are destroyed.
   const DataOptions options_;
   Clock& clock_ = Clock::System();
   DataCounters counters_;
@@ -156,10 +155,9 @@ class DataCache {
   const DataPart shared_;
   Compactor compactor_{shared_};
   Reader reader_{shared_, compactor_};
-  FlushQueue queue_{options_, budget_};
+  FlushQueue queue_{options_, budget_, std::bind_front(&DataCache::FlushClaimed, this)};
   FileFlusher flusher_{shared_, budget_, queue_, compactor_, reader_};
   Packer packer_{shared_, flusher_};
-  std::vector<Thread> threads_;
 };
 
 }  // namespace curvefs::data

@@ -16,7 +16,7 @@
 #include "client/data/flush_queue.h"
 #include "client/data/object_plan.h"
 #include "client/data/page_merger.h"
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 
 namespace curvefs::data {
 
@@ -75,7 +75,7 @@ class FileFlusher : private DataPart {
   FlushQueue& queue_;
   Compactor& compactor_;
   Reader& reader_;
-  Workers upload_pool_{options_.put_threads, "cfs-put"};
+  ParallelLoop upload_pool_{options_.put_threads};
 };
 
 }  // namespace curvefs::data

@@ -14,7 +14,6 @@ constexpr size_t kMaxScanned = 4 * kMaxGroup;
 }  // namespace
 
 void FlushQueue::Schedule(const FilePtr& file, SteadyTime due) {
-  bool first;
   {
     MutexLock lock(mu_);
     if (file->scheduled) {
@@ -24,10 +23,9 @@ void FlushQueue::Schedule(const FilePtr& file, SteadyTime due) {
     }
     file->scheduled = true;
     file->due = due;
-    auto added = due_.emplace(due, file);
-    first = added == due_.begin() || std::prev(added)->second->claimed;
+    due_.emplace(due, file);
   }
-  if (first) work_.NotifyOne();
+  task_.ScheduleAt(due);
 }
 
 void FlushQueue::ScheduleFullBlocks(const FilePtr& file) {
@@ -37,14 +35,7 @@ void FlushQueue::ScheduleFullBlocks(const FilePtr& file) {
     file->urgent = true;
     urgent_.push_back(file);
   }
-  work_.NotifyOne();
-}
-
-void FlushQueue::WakeAll() {
-  {
-    MutexLock lock(mu_);
-  }  // A thread that checked the budget before this point is waiting by now, so it gets the notification.
-  work_.NotifyAll();
+  task_.FlushNow();
 }
 
 void FlushQueue::Stop() {
@@ -52,18 +43,21 @@ void FlushQueue::Stop() {
     MutexLock lock(mu_);
     stop_ = true;
   }
-  work_.NotifyAll();
+  task_.Stop();
 }
 
-bool FlushQueue::Claim(std::vector<FilePtr>* group, FlushMode* mode) {
-  MutexLock lock(mu_);
-  FilePtr file = WaitForFile(mode);
-  if (file == nullptr) return false;
-  group->push_back(std::move(file));
-  if (*mode == FlushMode::kAll) AddSmallFiles(group);
-  for (const FilePtr& f : *group) f->claimed = true;
-  if (!due_.empty() || !urgent_.empty()) work_.NotifyOne();  // Another thread takes over the waiting.
-  return true;
+void FlushQueue::FlushDueFiles() {
+  RelockableMutexLock lock(mu_);
+  FlushMode mode{};
+  while (FilePtr file = stop_ ? nullptr : PopNext(&mode)) {
+    std::vector<FilePtr> group{std::move(file)};
+    if (mode == FlushMode::kAll) AddSmallFiles(&group);
+    for (const FilePtr& f : group) f->claimed = true;
+    if (!due_.empty() || !urgent_.empty()) task_.FlushNow();  // Another run looks after the other files.
+    lock.Unlock();
+    flush_(std::move(group), mode);
+    lock.Lock();
+  }
 }
 
 void FlushQueue::Unclaim(const std::vector<FilePtr>& group) {
@@ -92,32 +86,26 @@ FilePtr FlushQueue::PopDue(const std::function<bool(const DirtyFile&)>& accept, 
 }
 
 // Alternates between files with a full block and files that are due. If there are none and memory is short,
-// returns the file that is due first. Returns null after Stop.
-FilePtr FlushQueue::WaitForFile(FlushMode* mode) {
-  while (!stop_) {
-    const SteadyTime now = clock_.Steady();
-    for (int i = 0; i < 2; ++i) {
-      urgent_first_ = !urgent_first_;
-      *mode = urgent_first_ ? FlushMode::kFullBlocks : FlushMode::kAll;
-      if (FilePtr file =
-              urgent_first_ ? PopUrgent() : PopDue([](const DirtyFile& f) { return !f.urgent; }, now))
-        return file;
-    }
-    // Without pressure, every write fits, so a waiting writer is about to wake up.
-    if (budget_.under_pressure()) {
-      // A file whose flush failed keeps its backoff, unless a writer is waiting for memory.
-      const bool awaited = budget_.has_waiters();
-      *mode = FlushMode::kAll;
-      if (FilePtr file =
-              PopDue([&](const DirtyFile& f) { return awaited || f.failures == 0; }, SteadyTime::max()))
-        return file;
-    }
-    if (const auto next = due_.upper_bound(now); next != due_.end()) {
-      work_.WaitUntil(mu_, next->first);
-    } else {
-      work_.Wait(mu_);
-    }
+// returns the file that is due first. Otherwise schedules the next run, and returns null.
+FilePtr FlushQueue::PopNext(FlushMode* mode) {
+  const SteadyTime now = clock_.Steady();
+  for (int i = 0; i < 2; ++i) {
+    urgent_first_ = !urgent_first_;
+    *mode = urgent_first_ ? FlushMode::kFullBlocks : FlushMode::kAll;
+    if (FilePtr file =
+            urgent_first_ ? PopUrgent() : PopDue([](const DirtyFile& f) { return !f.urgent; }, now))
+      return file;
   }
+  // Without pressure, every write fits, so a waiting writer is about to wake up.
+  if (budget_.under_pressure()) {
+    // A file whose flush failed keeps its backoff, unless a writer is waiting for memory.
+    const bool awaited = budget_.has_waiters();
+    *mode = FlushMode::kAll;
+    if (FilePtr file =
+            PopDue([&](const DirtyFile& f) { return awaited || f.failures == 0; }, SteadyTime::max()))
+      return file;
+  }
+  if (const auto next = due_.upper_bound(now); next != due_.end()) task_.ScheduleAt(next->first);
   return nullptr;
 }
 

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <future>
+
 namespace curvefs::data {
 namespace {
 
@@ -9,15 +11,14 @@ namespace {
 TEST(FlushQueue, DoesNotReturnAFileEarlyWhenTheWaitingWriteAlreadyFits) {
   const DataOptions options;
   Budget budget(options.write_cache_bytes);
-  FlushQueue queue(options, budget);
+  std::promise<SteadyTime> flushed;
+  FlushQueue queue(options, budget, [&](auto, auto) { flushed.set_value(Clock::System().Steady()); });
   budget.BeginWait();
   const SteadyTime due = Clock::System().Steady() + std::chrono::milliseconds(50);
   queue.Schedule(std::make_shared<DirtyFile>(InodeId(7), budget), due);
 
-  std::vector<FilePtr> group;
-  FlushMode mode{};
-  ASSERT_TRUE(queue.Claim(&group, &mode));
-  EXPECT_GE(Clock::System().Steady(), due);
+  queue.CheckBudget();
+  EXPECT_GE(flushed.get_future().get(), due);
 }
 
 }  // namespace

@@ -18,24 +18,15 @@ Result<std::shared_ptr<Buffer>> ReadCache::Fetch(ObjectRef object) {
 
 ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
                      ReadAheadWindow& window, bool repeated_reads)
-    : objects_(objects), limit_(limit_bytes), window_(window), repeated_reads_(repeated_reads) {
-  StartThreads(threads);
-}
-
-void ReadCache::StartThreads(uint32_t total) {
-  for (size_t i = threads_.size(); i < total; ++i) {
-    threads_.emplace_back([this] { ReadAheadMain(); });
-    threads_.back().SetName(("cfs-ahead-" + std::to_string(i)).c_str());
-  }
-}
+    : objects_(objects),
+      limit_(limit_bytes),
+      window_(window),
+      repeated_reads_(repeated_reads),
+      prefetcher_([this] { PrefetchQueued(); }, threads) {}
 
 ReadCache::~ReadCache() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-  }
-  work_.NotifyAll();
-  for (auto& t : threads_) t.Join();
+  MutexLock lock(mu_);
+  stop_ = true;
 }
 
 std::shared_ptr<Buffer> ReadCache::Find(const object::ObjectName& name, bool sequential) {
@@ -181,23 +172,22 @@ bool ReadCache::Prefetch(const ObjectRef& object) {
   MutexLock lock(mu_);
   if (entries_.contains(key)) return true;
   if (queue_.size() >= kMaxQueue || stop_) return false;
-  if (object.name.foreign) StartThreads(kRemoteAheadThreads);
+  if (object.name.foreign) prefetcher_.RaiseMaxRuns(kRemoteAheadThreads);
   auto entry = std::make_shared<Entry>();
   entry->object = object;
   entries_[key] = entry;
   queue_.push_back(std::move(entry));
-  work_.NotifyOne();
+  prefetcher_.FlushNow();
   return true;
 }
 
-void ReadCache::ReadAheadMain() {
+void ReadCache::PrefetchQueued() {
   MutexLock lock(mu_);
-  while (true) {
-    while (!stop_ && queue_.empty()) work_.Wait(mu_);
-    if (stop_) return;
+  while (!stop_ && !queue_.empty()) {
     auto entry = std::move(queue_.front());
     queue_.pop_front();
     if (entry->state != State::kQueued) continue;  // A reader has started it already.
+    if (!queue_.empty()) prefetcher_.FlushNow();
     const uint64_t size = entry->object.size;
     const uint64_t in_flight_before = prefetching_bytes_ += size;
     // The buffers of prefetches count toward the limit. Part of the cache is left for finished ones.

@@ -16,8 +16,8 @@
 
 #include "client/data/read_ahead_window.h"
 #include "common/base/buffer.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
-#include "common/base/thread.h"
 #include "store/object_store.h"
 
 namespace curvefs::data {
@@ -92,8 +92,7 @@ class ReadCache {
       2;  // Few, so that their memory is reused while it is in the CPU cache.
 
   Result<std::shared_ptr<Buffer>> Fetch(ObjectRef object);
-  void StartThreads(uint32_t total);
-  void ReadAheadMain();
+  void PrefetchQueued();
   Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry) CURVEFS_REQUIRES(mu_);
   void Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
   void EvictTo(uint64_t limit, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
@@ -106,7 +105,6 @@ class ReadCache {
   const bool repeated_reads_;
 
   mutable Mutex mu_;  // A leaf in the lock order. Also guards the entries.
-  CondVar work_;
   CondVar read_done_;
   Map entries_ CURVEFS_GUARDED_BY(mu_);
   std::list<Key> lru_ CURVEFS_GUARDED_BY(mu_);       // Ready entries, most recently used first.
@@ -118,7 +116,7 @@ class ReadCache {
   std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
   uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<Thread> threads_;  // After construction, it grows only under mu_ and before stop_ is set.
+  DeferredTask prefetcher_;
 };
 
 }  // namespace curvefs::data

@@ -193,8 +193,8 @@ class ClusterBackend final : public Backend {
     ApplySettings(session_->fs());
     if (read_only_) return;
     auto rounds = [this] { return registry_->OtherCacheRounds(); };
-    freed_ = std::make_unique<client::FreedObjectsThread>(*meta_, *objects_, kFreedObjectsInterval,
-                                                          std::move(rounds), deletion_paused_);
+    freed_ = std::make_unique<client::FreedObjectsTask>(*meta_, *objects_, kFreedObjectsInterval,
+                                                        std::move(rounds), deletion_paused_);
   }
 
   std::string name() const override { return source_.ToString(); }
@@ -416,7 +416,7 @@ class ClusterBackend final : public Backend {
   std::optional<client::ClusterSnapshots> snapshots_;
   std::shared_ptr<client::MdsSession> session_;  // The store holds a weak pointer, to fetch credentials.
   std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
-  std::unique_ptr<client::FreedObjectsThread> freed_;
+  std::unique_ptr<client::FreedObjectsTask> freed_;
 };
 
 }  // namespace

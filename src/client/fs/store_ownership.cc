@@ -70,15 +70,13 @@ StoreOwnership::StoreOwnership(OwnerMarker marker, std::shared_ptr<MetadataGener
       options_(options) {}
 
 StoreOwnership::~StoreOwnership() {
-  if (!thread_.joinable()) return;
   {
     const MutexLock lock(mu_);
+    if (!running_) return;
     modified_at_.reset();
     stopping_ = true;
-    changed_.NotifyAll();
   }
   marker_.cancel();
-  thread_.join();
 }
 
 // `record` must have been read before `state`. In the other order, another mount of the same metadata could
@@ -210,22 +208,19 @@ void StoreOwnership::Start(bool advance_now) {
   if (advance_now) AdvanceOrRetryLater(std::nullopt);
   const MutexLock lock(mu_);
   running_ = true;
-  thread_ = std::thread([this] { Run(); });
+  task_.Schedule();
 }
 
-void StoreOwnership::Run() {
+void StoreOwnership::AdvanceIfModified() {
   RelockableMutexLock lock(mu_);
-  for (bool last = false; !last;) {
-    const SteadyTime due = Now() + options_.advance_interval;
-    while (!stopping_ && changed_.WaitUntil(mu_, due)) {
-    }
-    last = stopping_;
-    const std::optional<uint64_t> modified_at = std::exchange(modified_at_, std::nullopt);
-    if (!modified_at) continue;
+  if (!running_) return;
+  const bool last = stopping_;
+  if (const std::optional<uint64_t> modified_at = std::exchange(modified_at_, std::nullopt)) {
     lock.Unlock();
     AdvanceOrRetryLater(modified_at);
     lock.Lock();
   }
+  if (!last) return task_.Schedule();
   running_ = false;
   changed_.NotifyAll();
 }
@@ -234,7 +229,7 @@ void StoreOwnership::Finish() {
   const SteadyTime deadline = Now() + kFinishTimeout;
   const MutexLock lock(mu_);
   stopping_ = true;
-  changed_.NotifyAll();
+  if (running_) task_.FlushNow();
   while (running_ && changed_.WaitUntil(mu_, deadline)) {
   }
 }

@@ -12,10 +12,10 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 #include <vector>
 
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
 #include "store/object_store.h"
@@ -93,7 +93,7 @@ class StoreOwnership {
   Status Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state);
   Status Advance(std::optional<uint64_t> modified_at);
   void AdvanceOrRetryLater(std::optional<uint64_t> modified_at);
-  void Run();
+  void AdvanceIfModified();
 
   const OwnerMarker marker_;
   const std::shared_ptr<MetadataGeneration> metadata_;
@@ -111,7 +111,7 @@ class StoreOwnership {
   bool renewing_ CURVEFS_GUARDED_BY(mu_) = false;
   bool stopping_ CURVEFS_GUARDED_BY(mu_) = false;
   bool running_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;
+  DeferredTask task_{options_.advance_interval, [this] { AdvanceIfModified(); }};
 };
 
 // Returns a store that checks `ownership` before it passes a write or a deletion to `store`.

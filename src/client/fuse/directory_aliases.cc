@@ -79,7 +79,7 @@ void DirectoryAliases::NoteLookup(InodeId dir, InodeId parent, std::string_view 
   repaired_parents_.insert(parent);
   has_repairs_ = true;
   InvalidateAttributes(fd_, parent);  // The kernel then asks before it searches the parent again.
-  jobs_.Run([this, dir, before, parent] { Repair(dir, before, parent); });
+  jobs_.Post([this, dir, before, parent] { Repair(dir, before, parent); });
   const SteadyTime until = Clock::System().Steady() + kMaxInvalidationWait;
   while (invalidated_ < number && done_.WaitUntil(mu_, until)) {
   }

@@ -18,9 +18,9 @@
 #include <utility>
 #include <vector>
 
-#include "client/fuse/job_queue.h"
 #include "client/fuse/options.h"
 #include "common/base/ids.h"
+#include "common/base/loop.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::fuse {
@@ -76,7 +76,7 @@ class DirectoryAliases {
   std::multiset<InodeId> repaired_parents_ CURVEFS_GUARDED_BY(mu_);  // The new parent of each pending repair.
   std::atomic<bool> has_repairs_ = false;
   std::atomic<uint32_t> repair_thread_ = 0;  // The thread that is looking up a path, or 0.
-  JobQueue jobs_{/*max_threads=*/1};
+  TaskQueue jobs_;
 };
 
 }  // namespace curvefs::fuse

@@ -69,7 +69,7 @@ client::AttributeWatcher Handlers::Watcher() {
     const std::optional<vfs::StalePages> stale = vfs_.kernel_cache().FindStalePages(file);
     if (stale && stale->length < file.length) {
       // This mount knows of a later version, so it must ask for the length that the kernel needs.
-      pages_.Run([this, inode = file.inode, done = std::move(done)] {
+      pages_.Post([this, inode = file.inode, done = std::move(done)] {
         pages_.Refresh(inode, [done] {
           if (done) done();
         });

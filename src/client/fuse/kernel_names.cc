@@ -88,8 +88,8 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
     if (cached || now < found->second.contended_until) found->second.contended_until = now + kContendedTime;
   }
   if (must_expire || (names.empty() && unchanged.empty())) return !must_expire;
-  JobQueue& queue = unchanged.empty() ? jobs_ : expiry_jobs_;
-  queue.Run(
+  TaskQueue& queue = unchanged.empty() ? jobs_ : expiry_jobs_;
+  queue.Post(
       [this, names = std::move(names), unchanged = std::move(unchanged), last_grant, done = std::move(done)] {
         // A reply that is still on its way to the kernel would renew an expired dentry.
         if (!unchanged.empty()) std::this_thread::sleep_for(last_grant + kKernelTtlMargin - clock_.Steady());
@@ -116,7 +116,7 @@ bool KernelNames::NoteMove(InodeId dir, std::string_view name, InodeId new_dir, 
 }
 
 void KernelNames::Expire(InodeId dir, std::string_view name) {
-  jobs_.Run([this, dir, name = std::string(name)] { InvalidateIfCached(dir, name, /*expire_only=*/true); });
+  jobs_.Post([this, dir, name = std::string(name)] { InvalidateIfCached(dir, name, /*expire_only=*/true); });
 }
 
 // A name stays recorded until it expires, even after its invalidation. A reply that granted it may still be

@@ -19,9 +19,9 @@
 
 #include "client/cluster/meta_client.h"
 #include "client/fuse/invalidation_log.h"
-#include "client/fuse/job_queue.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
+#include "common/base/loop.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::fuse {
@@ -88,7 +88,7 @@ class KernelNames {
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
   size_t prune_at_ CURVEFS_GUARDED_BY(mu_) = 4096;  // Expired names are removed at this number.
   std::atomic<bool> can_expire_ = false;
-  JobQueue jobs_{/*max_threads=*/1}, expiry_jobs_{/*max_threads=*/1};
+  TaskQueue jobs_, expiry_jobs_;
 };
 
 }  // namespace curvefs::fuse

@@ -22,9 +22,8 @@ void LockQueue::Post(uint64_t unique, InodeId inode, const SetLock& op, Responde
   MutexLock lock(mu_);
   if (stop_) return;
   if (std::erase(recent_interrupts_, unique) > 0) return reply.Error(EINTR);
-  if (!thread_.joinable()) thread_ = std::thread([this] { Main(); });
   jobs_.push_back({unique, inode, op, reply, Now() + kFirstPause, kFirstPause});
-  wake_.NotifyOne();
+  task_.ScheduleAt(jobs_.back().next);
 }
 
 void LockQueue::Grant(InodeId inode, Responder reply) {
@@ -58,13 +57,13 @@ void LockQueue::Wake() {
     job.next = SteadyTime();
     job.pause = kFirstPause;
   }
-  wake_.NotifyOne();
+  if (!jobs_.empty() && !paused_) task_.FlushNow();
 }
 
 bool LockQueue::SetPaused(bool paused) {
   MutexLock lock(mu_);
   paused_ = paused;
-  wake_.NotifyOne();
+  if (!jobs_.empty() && !paused_) task_.FlushNow();
   return attempting_ == nullptr;
 }
 
@@ -79,9 +78,8 @@ void LockQueue::Stop() {
   {
     MutexLock lock(mu_);
     stop_ = true;
-    wake_.NotifyOne();
   }
-  if (thread_.joinable()) thread_.join();
+  task_.Stop();
 }
 
 bool LockQueue::IsDeadlocked(const Job& job) const {
@@ -102,18 +100,12 @@ bool LockQueue::IsDeadlocked(const Job& job) const {
   return next == owner;
 }
 
-void LockQueue::Main() {
+void LockQueue::AttemptDueJobs() {
   RelockableMutexLock lock(mu_);
   while (!stop_) {
     auto first = std::ranges::min_element(jobs_, {}, &Job::next);
-    if (first == jobs_.end() || paused_) {
-      wake_.Wait(mu_);
-      continue;
-    }
-    if (first->next > Now()) {
-      wake_.WaitUntil(mu_, first->next);
-      continue;
-    }
+    if (first == jobs_.end() || paused_) return;
+    if (first->next > Now()) return task_.ScheduleAt(first->next);
     first->pause = std::min(first->pause * 2, kLongestPause);
     first->next = Now() + first->pause;  // Wake() may reset this during the attempt.
     attempting_ = &*first;

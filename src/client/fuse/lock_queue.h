@@ -1,6 +1,6 @@
 // LockQueue holds blocking lock requests (SETLKW) until they can be granted.
 //
-// They must not wait in workers: if all workers waited, none could serve the unlock. Instead one thread polls
+// They must not wait in workers: if all workers waited, none could serve the unlock. Instead one task retries
 // for all waiters, with a backoff of up to 50 ms, and immediately after a local unlock. The queue also tracks
 // interrupted requests, and detects deadlocks among the processes of this mount, failing one of them with
 // EDEADLK. Thread-safe.
@@ -9,7 +9,6 @@
 #include <atomic>
 #include <deque>
 #include <list>
-#include <thread>
 #include <vector>
 
 #include "client/fuse/closing_handles.h"
@@ -18,6 +17,7 @@
 #include "client/fuse/reply.h"
 #include "client/vfs/vfs.h"
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/error_numbers.h"
 #include "common/base/mutex.h"
 
@@ -54,7 +54,7 @@ class LockQueue {
   bool SetPaused(bool paused);
   std::vector<Waiter> Waiters();
 
-  // Stops the thread. Queued requests get no reply. Idempotent.
+  // Waits for an attempt in progress. Queued requests get no reply. Idempotent.
   void Stop();
 
  private:
@@ -70,7 +70,7 @@ class LockQueue {
     uint64_t blocked_by = kUnknown;
   };
   static constexpr uint64_t kUnknown = 0, kRemoteOwner = ~uint64_t{0};
-  void Main();
+  void AttemptDueJobs();
   // Returns whether the wait-for chain that starts at `job` leads back to its owner.
   bool IsDeadlocked(const Job& job) const CURVEFS_REQUIRES(mu_);
 
@@ -79,13 +79,12 @@ class LockQueue {
   const ClosingHandles& closing_;
   const std::atomic<bool>& unmounted_;
   Mutex mu_;
-  CondVar wake_;
   std::list<Job> jobs_ CURVEFS_GUARDED_BY(mu_);
   // Recent interrupts of requests that were not queued.
   std::deque<uint64_t> recent_interrupts_ CURVEFS_GUARDED_BY(mu_);
-  const Job* attempting_ CURVEFS_GUARDED_BY(mu_) = nullptr;  // The job that the thread is attempting.
+  const Job* attempting_ CURVEFS_GUARDED_BY(mu_) = nullptr;  // The job that `task_` is attempting.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false, paused_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;  // Started on first use, under `mu_`.
+  DeferredTask task_{[this] { AttemptDueJobs(); }};
 };
 
 // Like ToErrno(), for fcntl(2) and flock(2), which report an exhausted lock table as ENOLCK.

@@ -14,7 +14,7 @@ namespace curvefs::fuse {
 struct SessionOptions {
   std::string mountpoint;
   MountOptions mount;
-  int workers = 8;  // From 1 to 256. More are added while all of them are stalled.
+  int workers = 8;  // The limit, from 1 to 256. More are added while all of them are stalled.
   // write(2) leaves dirty pages in the kernel. Otherwise only shared mappings do.
   bool writeback_cache = true;
   // Lets the kernel cache the listings of directories. This is correct only if all

@@ -41,7 +41,7 @@ void PageDropper::AwaitUnsent(InodeId inode) {
 }
 
 void PageDropper::Post(InodeId inode, std::function<void()> reply, uint64_t offset) {
-  Run([this, inode, offset, reply = std::move(reply)] {
+  Post([this, inode, offset, reply = std::move(reply)] {
     Drop(inode, offset, 0);
     reply();
   });
@@ -52,7 +52,7 @@ void PageDropper::Post(InodeId inode, std::function<void()> reply, uint64_t offs
 void PageDropper::RefreshDuringWrite(InodeId inode, data::Range write) {
   enum Step { kQueued, kRaising, kRaised, kEnded };
   const auto step = std::make_shared<std::atomic<Step>>(kQueued);
-  Run([this, inode, write, step] {
+  Post([this, inode, write, step] {
     // Notify would wait for readers, and a writeback could clear the bytes meanwhile.
     WaitForKernel(fd_, [&] {
       if (Step queued = kQueued; step->compare_exchange_strong(queued, kRaising))
@@ -81,7 +81,7 @@ void PageDropper::Refresh(InodeId inode, std::function<void()> reply) {
 }
 
 void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<void()> reply) {
-  Run([this, stale, reply = std::move(reply)] {
+  Post([this, stale, reply = std::move(reply)] {
     const InodeId inode = stale.inode;
     vfs_.kernel_cache().BeginExtension(inode);
     if (stale.ranges.empty()) Drop(inode, 0, 0);

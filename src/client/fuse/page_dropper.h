@@ -9,19 +9,20 @@
 #include <atomic>
 #include <functional>
 
-#include "client/fuse/job_queue.h"
 #include "client/vfs/vfs.h"
 #include "common/base/ids.h"
+#include "common/base/loop.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::fuse {
 
-class PageDropper : public JobQueue {
+class PageDropper : public TaskQueue {
  public:
   // Invalidations are sent to `fd`.
-  PageDropper(vfs::Vfs& vfs, int fd) : JobQueue(/*max_threads=*/64), vfs_(vfs), fd_(fd) {}
+  PageDropper(vfs::Vfs& vfs, int fd) : TaskQueue(/*max_running=*/64), vfs_(vfs), fd_(fd) {}
   ~PageDropper() { Stop(); }  // The jobs use the members.
 
+  using TaskQueue::Post;
   // Drops the pages of the file from `offset` on, then calls `reply`. The queue is bounded because each entry
   // has a blocked process.
   void Post(InodeId inode, std::function<void()> reply, uint64_t offset = 0);

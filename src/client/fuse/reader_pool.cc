@@ -3,28 +3,36 @@
 namespace curvefs::fuse {
 
 bool ReaderPool::Enter() {
-  Waiter me;
   MutexLock lock(mu_);
   if (stopped_) return false;
-  waiting_.push_back(&me);
-  PromoteWaiters();
-  while (!me.promoted && !stopped_) me.wake.Wait(mu_);
-  if (!me.promoted) std::erase(waiting_, &me);
-  return me.promoted;
+  if (readers_ < wanted_) {
+    ++readers_;
+    return true;
+  }
+  const auto me = waiting_.emplace_back(std::make_shared<Waiter>());
+  const SteadyTime until = Clock::System().Steady() + park_timeout_;
+  while (!me->promoted && !stopped_ && me->wake.WaitUntil(mu_, until)) {
+  }
+  if (!me->promoted) std::erase(waiting_, me);
+  return me->promoted;
 }
 
-void ReaderPool::PromoteWaiters() {
-  for (; readers_ < wanted_ && !waiting_.empty(); waiting_.pop_back()) {
+void ReaderPool::FillVacancy(RelockableMutexLock& lock) {
+  std::shared_ptr<Waiter> next;
+  if (!waiting_.empty()) {
+    next = std::move(waiting_.back());
+    waiting_.pop_back();
+    next->promoted = true;
     ++readers_;
-    waiting_.back()->promoted = true;
-    waiting_.back()->wake.NotifyOne();
   }
+  lock.Unlock();  // Otherwise the worker would wake up only to wait for the mutex.
+  next ? next->wake.NotifyOne() : need_worker_();
 }
 
 void ReaderPool::Leave() {
-  MutexLock lock(mu_);
+  RelockableMutexLock lock(mu_);
   --readers_;
-  PromoteWaiters();
+  FillVacancy(lock);
 }
 
 bool ReaderPool::LeaveIfSpare() {
@@ -36,16 +44,16 @@ bool ReaderPool::LeaveIfSpare() {
 }
 
 void ReaderPool::Grow() {
-  MutexLock lock(mu_);
+  RelockableMutexLock lock(mu_);
   if (wanted_ >= max_readers_ || readers_ < wanted_) return;
   ++wanted_;
-  PromoteWaiters();
+  FillVacancy(lock);
 }
 
 void ReaderPool::Stop() {
   MutexLock lock(mu_);
   stopped_ = true;
-  for (Waiter* waiter : waiting_) waiter->wake.NotifyOne();
+  for (const auto& waiter : waiting_) waiter->wake.NotifyOne();
 }
 
 }  // namespace curvefs::fuse

@@ -4,11 +4,14 @@
 // read(2). So the pool keeps as few readers as possible, initially one, and a reader polls briefly before it
 // sleeps; under load it never sleeps. A reader that is about to block leaves the pool. The most recently
 // parked worker replaces it, because its stack is still in the CPU caches. The pool grows while requests
-// queue up, and shrinks to one reader when idle.
+// queue up, and shrinks to one reader when idle. Workers start when they are needed, and exit when they have
+// been parked for a while.
 #pragma once
 
 #include <atomic>
 #include <chrono>
+#include <functional>
+#include <memory>
 #include <vector>
 
 #include "common/base/mutex.h"
@@ -18,9 +21,14 @@ namespace curvefs::fuse {
 // Thread-safe.
 class ReaderPool {
  public:
-  explicit ReaderPool(int max_readers) : max_readers_(max_readers) {}  // `max_readers` must be at least 1.
+  // `max_readers` must be at least 1. `need_worker` is called, without a lock, when a reader is missing and
+  // no worker is parked.
+  explicit ReaderPool(
+      int max_readers, std::function<void()> need_worker = [] {},
+      Duration park_timeout = std::chrono::seconds(10))
+      : max_readers_(max_readers), need_worker_(std::move(need_worker)), park_timeout_(park_timeout) {}
 
-  // Blocks until the calling thread becomes a reader. Returns false after Stop().
+  // Blocks until the calling thread becomes a reader. Returns false after Stop() or `park_timeout`.
   bool Enter();
   // Ends the calling thread's turn as a reader, so that another worker can take over.
   void Leave();
@@ -30,6 +38,10 @@ class ReaderPool {
   void Grow();
   // Makes all current and future calls to Enter() return false.
   void Stop();
+  bool has_reader() const {
+    MutexLock lock(mu_);
+    return readers_ > 0;
+  }
   // Returns the number of threads that are blocked in Enter().
   size_t waiting() const {
     MutexLock lock(mu_);
@@ -41,12 +53,14 @@ class ReaderPool {
     CondVar wake;
     bool promoted = false;  // The thread has become a reader.
   };
-  void PromoteWaiters() CURVEFS_REQUIRES(mu_);
+  void FillVacancy(RelockableMutexLock& lock) CURVEFS_NO_THREAD_SAFETY_ANALYSIS;  // Releases the lock.
 
   const int max_readers_;
+  const std::function<void()> need_worker_;
+  const Duration park_timeout_;
   mutable Mutex mu_;
-  // A LIFO stack. Each Waiter is on its thread's stack.
-  std::vector<Waiter*> waiting_ CURVEFS_GUARDED_BY(mu_);
+  // A LIFO stack. It is empty while `readers_ < wanted_`.
+  std::vector<std::shared_ptr<Waiter>> waiting_ CURVEFS_GUARDED_BY(mu_);
   int readers_ CURVEFS_GUARDED_BY(mu_) = 0;
   int wanted_ CURVEFS_GUARDED_BY(mu_) = 1;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;

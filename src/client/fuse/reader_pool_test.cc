@@ -52,6 +52,16 @@ TEST(ReaderPool, WakesMostRecentWaiterFirst) {
   EXPECT_EQ(order, (std::vector{3, 2, 1, 0}));
 }
 
+TEST(ReaderPool, AsksForWorkerAfterParkedOneHasTimedOut) {
+  int requests = 0;
+  ReaderPool pool(1, [&] { ++requests; }, std::chrono::milliseconds(1));
+  ASSERT_TRUE(pool.Enter());
+  EXPECT_FALSE(pool.Enter());
+  EXPECT_EQ(requests, 0);
+  pool.Leave();
+  EXPECT_EQ(requests, 1);
+}
+
 TEST(ReaderPool, StopReleasesAllWaiters) {
   ReaderPool pool(1);
   ASSERT_TRUE(pool.Enter());

@@ -82,7 +82,7 @@ bool Recovery::ReplaceIfShorter(InodeId id, uint64_t kernel_length) {
 void Recovery::InvalidateAllNames() {
   if (InvalidateEveryName(fd_)) return;
   // Before Linux 6.16, invalidating a name also drops the unused dentries below it.
-  pages_.Run([this] {
+  pages_.Post([this] {
     std::vector<std::string> names;
     const auto collect = [&](const vfs::DirEntry& entry) {
       if (entry.name != "." && entry.name != "..") names.emplace_back(entry.name);

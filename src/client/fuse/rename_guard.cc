@@ -92,7 +92,7 @@ void RenameGuard::NoteRecalled(InodeId dir, std::string_view name) {
 }
 
 void RenameGuard::StartAwaiting(InodeId dir, std::string name, InodeId node) {
-  jobs_.Run([this, dir, name = std::move(name), node, since = Now()] {
+  jobs_.Post([this, dir, name = std::move(name), node, since = Now()] {
     await_unlocked_(dir);
     NoteDropped(dir, name, since);
     const MutexLock lock(mu_);

@@ -22,9 +22,9 @@
 #include <string>
 #include <string_view>
 
-#include "client/fuse/job_queue.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/deferred_task.h"
+#include "common/base/loop.h"
 #include "meta/model/records.h"
 
 namespace curvefs::fuse {
@@ -111,7 +111,7 @@ class RenameGuard {
   uint64_t next_node_ CURVEFS_GUARDED_BY(mu_);
   std::atomic<uint64_t> sequence_ = 0;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
-  JobQueue jobs_{/*max_threads=*/8};
+  TaskQueue jobs_{/*max_running=*/8};
   // Counts periods instead of reading a clock, so that names do not expire while the process is frozen.
   std::unique_ptr<DeferredTask> timer_;  // Created under `mu_` by the first use, unless `stopped_`.
 };

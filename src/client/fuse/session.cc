@@ -8,7 +8,6 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <system_error>
 #include <utility>
 
 #include "client/cluster/request_context.h"
@@ -54,7 +53,10 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
       channel_(std::move(channel)),
       handlers_(vfs, channel_->fd(), options_),
       reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
-                              std::clamp(options_.workers, 1, 256))) {
+                              std::clamp(options_.workers, 1, 256)),
+                   [this] { AddWorker(); }),
+      workers_(kMaxWorkers),
+      stall_check_(kStallCheckInterval, [this] { AddWorkersIfStalled(); }) {
   vfs_.kernel_cache().WatchExternalChanges([this, fd = channel_->fd()](InodeId dir, auto names) {
     if (!InvalidateAttributes(fd, options_.ToKernelInode(dir))) return;
     InvalidateNames(fd, options_.ToKernelInode(dir), names);
@@ -130,14 +132,9 @@ Status Session::Run() {
   handlers_.lock_queue().SetPaused(false);
   std::jthread disconnector;  // Is joined after the mutex has been released.
   MutexLock lock(mu_);
-  running_ = std::clamp(options_.workers, 1, 256);
-  for (int i = 0; i < running_; ++i) workers_.emplace_back([this, lane] { Work(lane); });
-  while (running_ > 0) {
-    if (!ended_.WaitUntil(mu_, std::chrono::steady_clock::now() + kStallCheckInterval))
-      AddWorkersIfStalled(lane);
-  }
-  for (std::thread& worker : workers_) worker.join();
-  workers_.clear();
+  lane_ = lane;
+  StartWorker();
+  while (running_ > 0) ended_.Wait(mu_);
   has_run_ = true;
   disconnector = std::move(disconnector_);
   if (options_.on_disconnect) options_.on_disconnect();
@@ -151,19 +148,28 @@ Status Session::Run() {
   return failure_;
 }
 
+void Session::StartWorker() {
+  ++running_;
+  workers_.Post([this] { RunWorker(); });
+}
+
+void Session::AddWorker() {
+  const MutexLock lock(mu_);
+  if (running_ < options_.workers) return StartWorker();
+  if (!std::exchange(lacks_worker_, true)) finished_ = 0;
+  stall_check_.Schedule();
+}
+
 // While every worker waits for the network, no thread would read the requests that need none, such as those
-// for the virtual files or the last ones of a killed process. Added workers stay until the end.
-void Session::AddWorkersIfStalled(const Lane& lane) {
+// for the virtual files or the last ones of a killed process.
+void Session::AddWorkersIfStalled() {
+  const MutexLock lock(mu_);
   const int64_t finished = finished_.exchange(0);
-  if (abort_ || running_ == 0 || busy_ < running_ || finished >= running_) return;
-  for (int n = std::max(running_ / 2, 4); n > 0 && running_ < kMaxWorkers; --n) {
-    try {
-      workers_.emplace_back([this, lane] { Work(lane); });
-    } catch (const std::system_error&) {
-      return;  // The process has reached its thread limit.
-    }
-    ++running_;
-  }
+  lacks_worker_ = !abort_ && running_ > 0 && !reader_pool_.has_reader();
+  if (!lacks_worker_) return;
+  stall_check_.Schedule();
+  if (finished >= running_) return;
+  for (int n = std::max(running_ / 2, 4); n > 0 && running_ < kMaxWorkers; --n) StartWorker();
 }
 
 void Session::Serve(const Request& request, Workspace& workspace, int fd) {
@@ -205,6 +211,7 @@ ssize_t Session::ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* re
       Engage();
       if (!*reading) return 0;
     }
+    if (lane.nonblocking_fd < 0) return buffer.Receive(*from = lane.fd);
     *from = lane.nonblocking_fd;
     ssize_t n = buffer.Receive(lane.nonblocking_fd);
     *was_queued = n >= 0;
@@ -232,15 +239,32 @@ ssize_t Session::ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* re
   }
 }
 
-void Session::Work(Lane lane) {
-  ::pthread_setname_np(::pthread_self(), "fuse");
+void Session::RunWorker() {
   sigset_t wake;
   ::sigemptyset(&wake);
   ::sigaddset(&wake, kWakeSignal);
-  ::pthread_sigmask(SIG_UNBLOCK, &wake, nullptr);  // The thread that called Run() may have blocked it.
+  ::pthread_sigmask(SIG_UNBLOCK, &wake, nullptr);
+  ::pthread_setname_np(::pthread_self(), "fuse");
+  RelockableMutexLock lock(mu_);
+  threads_.push_back(::pthread_self());
+  const Lane lane = lane_;
+  lock.Unlock();
+  const std::optional<Status> result = ServeRequests(lane);
+  --engaged_;
+  if (result || abort_) {
+    handlers_.NotifyUnmounted();
+    reader_pool_.Stop();  // The connection has ended, so wake the parked workers.
+  }
+  ::pthread_sigmask(SIG_BLOCK, &wake, nullptr);  // The thread goes on to run other tasks.
+  ::pthread_setname_np(::pthread_self(), "cfs-pool");
+  lock.Lock();
+  std::erase(threads_, ::pthread_self());
+  if (result && failure_.ok()) failure_ = *result;
+  if (--running_ == 0) ended_.NotifyAll();
+}
+
+std::optional<Status> Session::ServeRequests(const Lane& lane) {
   Workspace workspace{.buffer = RequestBuffer(options_.max_write), .scratch = {}};
-  Status failure;
-  const bool pooled = lane.nonblocking_fd >= 0;
   bool reading = false;  // This worker is a reader in the pool.
   auto stop_reading = [&] {
     if (std::exchange(reading, false)) reader_pool_.Leave();
@@ -249,14 +273,12 @@ void Session::Work(Lane lane) {
   for (Engage(); !abort_.load(std::memory_order_relaxed); YieldIfPaused()) {
     int fd = lane.fd;
     bool was_queued = false;
-    ssize_t n = pooled ? ReceivePooled(workspace.buffer, lane, &reading, &fd, &was_queued)
-                       : workspace.buffer.Receive(fd);
+    const ssize_t n = ReceivePooled(workspace.buffer, lane, &reading, &fd, &was_queued);
+    if (!reading) return std::nullopt;
     if (n < 0 && IsRetryable(errno)) continue;
     if (n == 0 || (n < 0 && IsDisconnect(errno))) break;
-    if (n < 0) {
-      failure = FromErrno(errno, "read a request from /dev/fuse");
-      break;
-    }
+    if (n < 0) return FromErrno(errno, "read a request from /dev/fuse");
+    if (lane.nonblocking_fd < 0) stop_reading();
     hook.SetAwaited(was_queued);
     if (!was_queued && has_backlog_) has_backlog_ = false;
     Request request{.in_backlog = has_backlog_};
@@ -271,7 +293,7 @@ void Session::Work(Lane lane) {
     if (draining_ && IsOneOf<Write>(request)) wrote_back_ = true;
     handlers_.TranslateRoot(&request);
     const auto* read = std::get_if<Read>(&request.operation);
-    if (pooled && read != nullptr && read->size <= QuickReads::kMaxBytes) {
+    if (read != nullptr && read->size <= QuickReads::kMaxBytes) {
       // Hand over if more requests are queued or reads are slow, because other requests would have to wait.
       if (was_queued || !quick_reads_.Likely()) stop_reading();
       const auto begin = std::chrono::steady_clock::now();
@@ -282,13 +304,7 @@ void Session::Work(Lane lane) {
     if (reading && MayBlock(request)) stop_reading();
     Serve(request, workspace, fd);
   }
-  --engaged_;
-  handlers_.NotifyUnmounted();
-  reader_pool_.Stop();  // The connection has ended, so wake the parked workers.
-  MutexLock lock(mu_);
-  if (failure_.ok()) failure_ = failure;
-  --running_;
-  ended_.NotifyAll();
+  return Status();
 }
 
 void Session::Engage() {
@@ -359,7 +375,7 @@ void Session::WakeWorkers() {
   struct sigaction action{};
   action.sa_handler = [](int) {};
   ::sigaction(kWakeSignal, &action, nullptr);
-  for (std::thread& worker : workers_) ::pthread_kill(worker.native_handle(), kWakeSignal);
+  for (const pthread_t thread : threads_) ::pthread_kill(thread, kWakeSignal);
 }
 
 Status Session::Stop(StopMode mode) {

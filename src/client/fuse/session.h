@@ -10,6 +10,7 @@
 #include <chrono>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <set>
 #include <span>
 #include <string>
@@ -22,6 +23,8 @@
 #include "client/fuse/reader_pool.h"
 #include "client/fuse/request_buffer.h"
 #include "client/vfs/vfs.h"
+#include "common/base/deferred_task.h"
+#include "common/base/loop.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
 #include "meta/model/squash.h"
@@ -91,14 +94,19 @@ class Session {
   // The descriptors that all workers read from. A reply goes to the descriptor that delivered the request.
   struct Lane {
     int fd = -1;
-    int nonblocking_fd = -1;  // A non-blocking clone. If it is -1, the ReaderPool is not used.
+    int nonblocking_fd =
+        -1;  // A non-blocking clone. If it is -1, a reader leaves the pool after each request.
   };
-  void AddWorkersIfStalled(const Lane& lane) CURVEFS_REQUIRES(mu_);
-  void Work(Lane lane);
+  void StartWorker() CURVEFS_REQUIRES(mu_);
+  void AddWorker();  // Respects SessionOptions::workers.
+  void AddWorkersIfStalled();
+  void RunWorker();
+  // Returns the result for Run() if the connection has ended, or nullopt if this worker is no longer needed.
+  std::optional<Status> ServeRequests(const Lane& lane);
   void Serve(const Request& request, Workspace& workspace, int fd);
   // Joins the ReaderPool and reads a request, polling before it blocks. Sets `*from` to the descriptor that
   // delivered it, and `*was_queued` to whether it was already waiting. Returns like RequestBuffer::Receive(),
-  // and 0 if the pool has stopped. The worker is engaged on return.
+  // and 0 without `*reading` if the pool has no use for the worker. The worker is engaged on return.
   ssize_t ReceivePooled(RequestBuffer& buffer, const Lane& lane, bool* reading, int* from, bool* was_queued);
   void Unmount();
   std::set<InodeId> OpenInodes() const;                     // Empty without a RecoveryTable.
@@ -127,12 +135,16 @@ class Session {
 
   Mutex mu_;
   CondVar ended_, unpaused_;
-  std::vector<std::thread> workers_ CURVEFS_GUARDED_BY(mu_);
-  int running_ CURVEFS_GUARDED_BY(mu_) = 0;  // Workers that have not exited.
+  Lane lane_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<pthread_t> threads_ CURVEFS_GUARDED_BY(mu_);  // Of the workers that have started.
+  int running_ CURVEFS_GUARDED_BY(mu_) = 0;            // Workers that have been posted and have not exited.
+  bool lacks_worker_ CURVEFS_GUARDED_BY(mu_) = false;  // The limit has prevented AddWorker from adding one.
   std::thread unmounter_ CURVEFS_GUARDED_BY(mu_);
   std::jthread disconnector_ CURVEFS_GUARDED_BY(mu_);
   bool has_run_ CURVEFS_GUARDED_BY(mu_) = false;
   Status failure_ CURVEFS_GUARDED_BY(mu_);  // The first error of any worker.
+  TaskQueue workers_;
+  DeferredTask stall_check_;
 };
 
 }  // namespace curvefs::fuse

@@ -60,7 +60,7 @@ Status CacheGroup::Serve(Disk& disk, object::DiskCacheStore& cache, client::Meta
   const auto refresh_soon = [this] {
     const MutexLock lock(mu_);
     outdated_ = true;
-    changed_.NotifyAll();
+    task_.ScheduleAt(earliest_refresh_at_);
   };
   const auto authorize = std::bind_front(&TenantCheck::Allows, &tenants_.emplace(meta, options.encoded));
   ASSIGN_OR_RETURN(auto server,
@@ -79,19 +79,16 @@ Status CacheGroup::Serve(Disk& disk, object::DiskCacheStore& cache, client::Meta
 
 Status CacheGroup::Join() {
   Status s = Refresh();
-  thread_ = Thread([this] { RefreshPeriodically(); });
-  thread_.SetName("cfs-group-mds");
+  ScheduleRefresh();
   return s;
 }
 
 void CacheGroup::Leave() {
   RelockableMutexLock lock(mu_);
-  stopped_ = true;
-  changed_.NotifyAll();
   std::unique_ptr<MemberServer> server = std::move(server_);
   lock.Unlock();
   mds_->Stop();
-  thread_.Join();
+  task_.Stop();
   server.reset();
   peers_.SetMembers({});  // Prefetches must not delay the exit.
 }
@@ -135,26 +132,30 @@ Status CacheGroup::Refresh() {
   return StatusOnly(list);
 }
 
-void CacheGroup::RefreshPeriodically() {
+void CacheGroup::ScheduleRefresh() {
   // The load on the MDS grows with the square of the number of members, so large groups ask less often.
   constexpr Duration kInterval = std::chrono::seconds(2), kIntervalPerMember = std::chrono::milliseconds(20);
-  const auto now = [] { return Clock::System().Steady(); };
-  for (SteadyTime last_regular = now();;) {
-    const SteadyTime earliest = now() + kIntervalPerMember * std::ssize(peers_.view()->usable) / 4;
-    const SteadyTime due = last_regular + kInterval + kIntervalPerMember * std::ssize(peers_.view()->usable);
-    {
-      const MutexLock lock(mu_);
-      while (!stopped_ && changed_.WaitUntil(mu_, outdated_ ? earliest : due)) {
-      }
-      if (stopped_) return;
-      outdated_ = false;
-    }
-    const Status s = Refresh();
-    if (now() < due) continue;
-    last_regular = now();
+  const SteadyTime now = Clock::System().Steady();
+  const Duration for_members = kIntervalPerMember * std::ssize(peers_.view()->usable);
+  if (regular_refresh_at_ == SteadyTime()) regular_refresh_at_ = now + kInterval + for_members;
+  const MutexLock lock(mu_);
+  earliest_refresh_at_ = now + for_members / 4;
+  task_.ScheduleAt(outdated_ ? earliest_refresh_at_ : regular_refresh_at_);
+}
+
+void CacheGroup::RefreshAndSchedule() {
+  {
+    const MutexLock lock(mu_);
+    outdated_ = false;
+    earliest_refresh_at_ = SteadyTime::max();
+  }
+  const Status s = Refresh();
+  if (Clock::System().Steady() >= regular_refresh_at_) {
+    regular_refresh_at_ = {};
     // A member that the MDS has rejected changes its ticket too, which locks all clients out.
     ticket_uses_left_ -= request_.has_member() && s != Code::kUnavailable;
   }
+  ScheduleRefresh();
 }
 
 proto::CacheGroupReport CacheGroup::MakeReport() const {

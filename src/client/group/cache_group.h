@@ -12,6 +12,7 @@
 #include "client/group/group_reader.h"
 #include "client/group/member_server.h"
 #include "client/group/tenant_check.h"
+#include "common/base/deferred_task.h"
 
 namespace curvefs::group {
 
@@ -59,7 +60,8 @@ class CacheGroup {
   CacheGroup(GroupOptions options, std::unique_ptr<client::MdsClient> mds,
              std::shared_ptr<net::TlsContext> tls);
   Status Refresh();
-  void RefreshPeriodically();
+  void RefreshAndSchedule();
+  void ScheduleRefresh();
 
   const GroupOptions options_;
   const std::unique_ptr<client::MdsClient> mds_;
@@ -67,17 +69,19 @@ class CacheGroup {
   GroupReader reader_{peers_};
   object::DiskCacheStore* cache_ = nullptr;
   std::optional<TenantCheck> tenants_;
-  // After Join, only `thread_` uses these three.
+  // After Join, only `task_` uses these.
   proto::JoinCacheGroupRequest request_;
   std::set<uint64_t> incarnations_;  // Of the members in the last list.
   int ticket_uses_left_ = 0;
+  SteadyTime regular_refresh_at_{};
 
   mutable Mutex mu_;
-  CondVar changed_;
-  bool stopped_ CURVEFS_GUARDED_BY(mu_) = false, outdated_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool outdated_ CURVEFS_GUARDED_BY(mu_) = false;
+  SteadyTime earliest_refresh_at_ CURVEFS_GUARDED_BY(mu_) =
+      SteadyTime::max();                                    // The maximum during a refresh.
   proto::CacheGroupReport report_ CURVEFS_GUARDED_BY(mu_);  // Without the counters.
   std::unique_ptr<MemberServer> server_ CURVEFS_GUARDED_BY(mu_);
-  Thread thread_;
+  DeferredTask task_{[this] { RefreshAndSchedule(); }};
 };
 
 }  // namespace curvefs::group

@@ -6,8 +6,8 @@
 
 #include <optional>
 
+#include "client/group/loop_thread.h"
 #include "client/group/protocol.h"
-#include "client/group/threads.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/timed_calls.h"
@@ -80,7 +80,7 @@ class Lender final : public object::ForwardingStore {
     pool_.Post([this, request = std::string(frame.bytes), reply] { reply(Serve(request)); });
   }}};
   Result<std::unique_ptr<net::Listener>> listener_;
-  TaskPool pool_{64, "cfs-lend-read"};
+  TaskQueue pool_{64, TaskQueue::OnStop::kCancel};
   std::optional<LoopThread> thread_;
 };
 

@@ -9,8 +9,8 @@
 #include <memory>
 #include <optional>
 
+#include "client/group/loop_thread.h"
 #include "client/group/protocol.h"
-#include "client/group/threads.h"
 #include "common/net/listener.h"
 #include "common/net/server.h"
 #include "store/cache/disk_cache_store.h"
@@ -100,7 +100,8 @@ class MemberServer {
   net::Server server_;
   std::unique_ptr<net::Listener> listener_;
   // Separate pools keep an outage of the store or of the metaservers from delaying cached reads.
-  TaskPool readers_{16, "cfs-group-read"}, downloaders_{48, "cfs-group-get"}, checkers_{48, "cfs-group-auth"};
+  TaskQueue readers_{16, TaskQueue::OnStop::kCancel}, downloaders_{48, TaskQueue::OnStop::kCancel},
+      checkers_{48, TaskQueue::OnStop::kCancel};
   std::optional<LoopThread> thread_;
 };
 

@@ -12,8 +12,8 @@
 #include <set>
 #include <vector>
 
+#include "client/group/loop_thread.h"
 #include "client/group/protocol.h"
-#include "client/group/threads.h"
 #include "common/net/client.h"
 #include "meta/proto/mds.pb.h"
 

@@ -66,7 +66,7 @@ class TrashLoop {
   const Clock& clock_;
   const Retention retention_;
   std::optional<TrashExpiry> pass_;
-  ThreadLoop loop_{"trash"};
+  TaskQueue loop_;
 };
 
 }  // namespace curvefs::fs

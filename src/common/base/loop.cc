@@ -1,52 +1,46 @@
 #include "common/base/loop.h"
 
-#include <pthread.h>
+#include <optional>
+
+#include "common/base/cancellation.h"
 
 namespace curvefs {
 
-ThreadLoop::ThreadLoop(std::string name) {
-  thread_ = std::thread([this] { Main(); });
-  pthread_setname_np(thread_.native_handle(), name.substr(0, 15).c_str());
+// The task may lead to the destruction of the queue, so this thread must be done with it before the task
+// starts.
+void TaskQueue::After(Duration delay, Task task) {
+  const MutexLock lock(mu_);
+  if (!stop_) runner_.ScheduleAt(tasks_.emplace(clock().Steady() + delay, std::move(task))->first);
 }
 
-ThreadLoop::~ThreadLoop() {
-  Stop();
+bool TaskQueue::idle() {
+  const MutexLock lock(mu_);
+  return tasks_.empty() && running_ == 0;
 }
 
-void ThreadLoop::After(Duration delay, Task task) {
-  MutexLock lock(mu_);
-  if (stop_) return;
-  auto it = tasks_.emplace(clock().Steady() + delay, std::move(task));
-  if (it == tasks_.begin()) wake_.NotifyOne();
-}
-
-void ThreadLoop::Stop() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-    wake_.NotifyOne();
-  }
-  if (thread_.joinable()) thread_.join();
-}
-
-void ThreadLoop::Main() {
+void TaskQueue::Stop() {
   RelockableMutexLock lock(mu_);
-  while (!stop_) {
-    if (tasks_.empty()) {
-      wake_.Wait(mu_);
-      continue;
-    }
-    auto due = tasks_.begin()->first;
-    if (due > clock().Steady()) {
-      wake_.WaitUntil(mu_, due);
-      continue;
-    }
-    Task task = std::move(tasks_.begin()->second);
-    tasks_.erase(tasks_.begin());
+  stop_ = true;
+  auto discarded = std::exchange(tasks_, {});
+  lock.Unlock();
+  discarded.clear();  // A running task may depend on a thread that waits for this.
+  runner_.Stop();
+}
+
+void TaskQueue::RunDueTasks() {
+  std::optional<CancellationScope> scope;
+  if (on_stop_ == OnStop::kCancel) scope.emplace([this] { return stopped(); });
+  RelockableMutexLock lock(mu_);
+  while (!tasks_.empty()) {
+    Task task;
+    if (tasks_.begin()->first <= clock().Steady()) task = std::move(tasks_.extract(tasks_.begin()).mapped());
+    if (!tasks_.empty()) runner_.ScheduleAt(tasks_.begin()->first);
+    if (!task) return;
+    ++running_;
     lock.Unlock();
-    task();
-    task = nullptr;  // Destroy the captured state before reacquiring the lock.
+    std::exchange(task, nullptr)();
     lock.Lock();
+    --running_;
   }
 }
 

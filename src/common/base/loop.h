@@ -4,7 +4,7 @@
 // has no thread: the caller runs its own operation, which saves the two thread switches (20 µs each) that a
 // queue would cost.
 //
-// A Loop runs tasks one at a time, immediately or after a delay. ThreadLoop has its own thread. ManualLoop
+// A Loop runs tasks one at a time, immediately or after a delay. TaskQueue uses the thread pool. ManualLoop
 // runs tasks only when a test or the simulator advances its clock.
 #pragma once
 
@@ -18,6 +18,7 @@
 #include <utility>
 
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
 
 namespace curvefs {
@@ -89,26 +90,35 @@ class Loop {
   virtual const Clock& clock() const = 0;
 };
 
-// A loop with its own thread. Tasks that have not started when the loop stops are dropped.
-class ThreadLoop final : public Loop {
+// Starts tasks in order on the thread pool of common/base/deferred_task.h. They may block. Thread-safe.
+class TaskQueue : public Loop {
  public:
-  explicit ThreadLoop(std::string name);  // `name` names the thread; Linux uses its first 15 characters.
-  ~ThreadLoop() override;                 // Calls Stop().
+  // What Stop does with the running tasks before it waits for them. See common/base/cancellation.h.
+  enum class OnStop { kLetFinish, kCancel };
+
+  // Only a queue with `max_running` 1 may be used as a Loop.
+  explicit TaskQueue(size_t max_running = 1, OnStop on_stop = OnStop::kLetFinish)
+      : on_stop_(on_stop), runner_([this] { RunDueTasks(); }, max_running) {}
+  ~TaskQueue() override { Stop(); }
   void After(Duration delay, Task task) override;
   const Clock& clock() const override { return Clock::System(); }
 
-  // Waits for the running task and stops the thread. Idempotent. Must not be called from a task of this loop.
+  bool idle();  // No task is queued or running.
+  // Destroys queued and later tasks, and waits for the running ones. Idempotent. Must not be called from a
+  // task of this queue.
   void Stop();
+  bool stopped() const { return stop_; }
 
  private:
-  void Main();
+  void RunDueTasks();
 
-  Mutex mu_;  // Leaf lock. Not held while a task runs.
-  CondVar wake_;
+  const OnStop on_stop_;
+  Mutex mu_;  // Not held while a task runs.
   // Ordered by due time, then by order of arrival.
   std::multimap<SteadyTime, Task> tasks_ CURVEFS_GUARDED_BY(mu_);
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::thread thread_;
+  size_t running_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::atomic<bool> stop_ = false;  // Set under `mu_`.
+  DeferredTask runner_;
 };
 
 // A loop and a clock for tests. Time passes and tasks run only in Advance. Not thread-safe.

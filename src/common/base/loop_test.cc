@@ -35,8 +35,8 @@ TEST(ManualLoopTest, TasksRunAtTheirTimeInOrder) {
   EXPECT_EQ(loop.Advance(milliseconds(60)), 1u);
 }
 
-TEST(ThreadLoopTest, RunsInOrderAndByTime) {
-  ThreadLoop loop("test");
+TEST(TaskQueueTest, RunsInOrderAndByTime) {
+  TaskQueue loop;
   std::vector<int> order;
   std::promise<void> done;
   std::promise<void> ready;
@@ -53,10 +53,10 @@ TEST(ThreadLoopTest, RunsInOrderAndByTime) {
   EXPECT_EQ(order, (std::vector<int>{0, 1, 2}));
 }
 
-TEST(ThreadLoopTest, StopDropsPendingTasksAndIsIdempotent) {
+TEST(TaskQueueTest, StopDropsPendingTasksAndIsIdempotent) {
   auto token = std::make_shared<int>();
   {
-    ThreadLoop loop("test");
+    TaskQueue loop;
     loop.After(std::chrono::hours(1), [token] { FAIL(); });
     loop.Stop();
     loop.Stop();
@@ -65,8 +65,8 @@ TEST(ThreadLoopTest, StopDropsPendingTasksAndIsIdempotent) {
   EXPECT_EQ(token.use_count(), 1);
 }
 
-TEST(ThreadLoopTest, DestroysTaskBeforeRunningTheNext) {
-  ThreadLoop loop("test");
+TEST(TaskQueueTest, DestroysTaskBeforeRunningTheNext) {
+  TaskQueue loop;
   std::promise<long> count;
   auto token = std::make_shared<int>();
   std::weak_ptr<int> weak = token;

@@ -14,7 +14,7 @@ void RetainFreedMemory();
 // thread arena. Thread-safe.
 void ReleaseFreeMemory();
 
-// Calls ReleaseFreeMemory periodically on a thread of its own. malloc itself releases only the top of each
+// Calls ReleaseFreeMemory periodically in the background. malloc itself releases only the top of each
 // arena, so a process would otherwise grow to the sum of the peak sizes of its arenas.
 class MemoryTrimmer {
  public:

@@ -186,7 +186,8 @@ std::vector<row::Group> MountGroups() {
       {kTestSettings,
        {
            Count("threads", &C::threads, 0, 256,
-                 "Number of threads that serve FUSE requests. 0 chooses it from the number of CPUs."),
+                 "Most threads that serve FUSE requests, unless all are stalled. 0 chooses it from the "
+                 "number of CPUs."),
            Size("inline-max", &C::inline_max, 0, kMaxInlineRecord,
                 "Store files up to this size in the metadata instead of in objects. 0 disables this. "
                 "Encrypted file systems never store data inline."),

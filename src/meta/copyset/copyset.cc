@@ -39,8 +39,8 @@ Result<std::unique_ptr<Copyset>> Copyset::Open(Disk& disk, std::string dir, obje
   const Status tracked = !has_quotas ? has_quotas.error() : *has_quotas ? c->TrackUsage() : Status();
   if (!options.read_only) RETURN_IF_ERROR(tracked);
   if (options.background && !options.read_only) {
-    c->commit_loop_ = std::make_unique<ThreadLoop>("commit");
-    c->maintenance_loop_ = std::make_unique<ThreadLoop>("housekeeping");
+    c->commit_loop_ = std::make_unique<TaskQueue>();
+    c->maintenance_loop_ = std::make_unique<TaskQueue>();
     c->commit_loop_->After(options.commit_interval, [p = c.get()] { p->CommitTick(); });
     c->maintenance_loop_->After(options.commit_interval, [p = c.get()] { p->RunMaintenance(); });
   }

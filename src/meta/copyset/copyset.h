@@ -226,7 +226,7 @@ class Copyset {
   bool checkpoint_failing_ = false;
   SteadyTime next_checkpoint_;  // The earliest time to retry a failed checkpoint.
 
-  std::unique_ptr<ThreadLoop> commit_loop_, maintenance_loop_;
+  std::unique_ptr<TaskQueue> commit_loop_, maintenance_loop_;
 };
 
 }  // namespace curvefs::metaserver

@@ -39,7 +39,7 @@ class FileJournal final : public Journal {
         spare_(recovered.has_spare ? Spare::kReady : Spare::kNone),
         last_(recovered.last),
         durable_(recovered.last) {
-    if (options_.prepare_ahead && !options_.read_only) preparer_.emplace("journal-prepare");
+    if (options_.prepare_ahead && !options_.read_only) preparer_.emplace();
   }
 
   void SetBarrier(Barrier barrier) override { barrier_ = std::move(barrier); }
@@ -95,7 +95,7 @@ class FileJournal final : public Journal {
   std::atomic<Seq> last_;     // Written under mu_.
   std::atomic<Seq> durable_;  // Written by the leader.
 
-  std::optional<ThreadLoop> preparer_;  // Declared last, so that it stops before other members are destroyed.
+  std::optional<TaskQueue> preparer_;  // Declared last, so that it stops before other members are destroyed.
 };
 
 Result<Seq> FileJournal::Append(std::string_view encoded) {

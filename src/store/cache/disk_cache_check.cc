@@ -6,19 +6,6 @@
 
 namespace curvefs::object {
 
-void DiskCacheStore::CheckMain() {
-  RelockableMutexLock lock(mu_);
-  for (;;) {
-    const SteadyTime until = Clock::System().Steady() + options_.check_interval;
-    while (!stop_ && stopping_.WaitUntil(mu_, until)) {
-    }
-    if (stop_) return;
-    lock.Unlock();
-    CheckDisks();
-    lock.Lock();
-  }
-}
-
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
   for (CacheShard& shard : shards_) {

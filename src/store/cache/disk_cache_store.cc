@@ -68,12 +68,8 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
     LogWarning("the cache stores nothing on a disk that has less free space than --free-space-ratio",
                {{"path", cache_disk.path()}, {"free_bytes", space->free_bytes}});
   }
-  const auto start = [self](void (DiskCacheStore::*main)(), const std::string& name) {
-    pthread_setname_np(self->threads_.emplace_back(main, self).native_handle(), name.c_str());
-  };
-  if (o.check_interval > Duration(0)) start(&DiskCacheStore::CheckMain, "cfs-cache-check");
-  for (size_t i = 0; i < o.upload_threads; ++i)
-    start(&DiskCacheStore::UploadMain, fmt::format("cfs-upload-{}", i));
+  if (o.check_interval > Duration(0)) self->checker_.Schedule();
+  self->uploader_.FlushNow();
   return store;
 }
 
@@ -117,10 +113,9 @@ DiskCacheStore::~DiskCacheStore() {
     MutexLock lock(mu_);
     stop_ = true;
   }
-  upload_work_.NotifyAll();
-  stopping_.NotifyAll();
   changed_.NotifyAll();
-  for (auto& thread : threads_) thread.join();
+  checker_.Stop();
+  uploader_.Stop();
 }
 
 // ---- Index

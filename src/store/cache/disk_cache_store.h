@@ -27,12 +27,12 @@
 #include <memory>
 #include <set>
 #include <string>
-#include <thread>
 #include <unordered_map>
 #include <vector>
 
 #include "common/base/buffer.h"
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/disk.h"
 #include "common/base/mutex.h"
 #include "store/cache/cache_disk.h"
@@ -190,7 +190,7 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   Status DeleteIdle(std::span<const ObjectName> names, SteadyTime until, std::vector<ObjectName>* busy);
   bool EvictClean(const ObjectName& name, bool only_parts);
   Status FillNow(ObjectName name, const BufferList& data);
-  void UploadMain();
+  void UploadPending();
   enum class Fault : uint8_t { kNone, kUnreadable, kDamaged };
   Status Upload(const ObjectName& name, CacheDisk& disk, uint32_t digest, Fault* fault);
   void EndUpload(const ObjectName& name, Status status, Fault fault) CURVEFS_REQUIRES(mu_);
@@ -198,7 +198,6 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   bool AllStored() CURVEFS_REQUIRES(mu_);
 
   // Defined in disk_cache_check.cc.
-  void CheckMain();
   void VerifyAll(uint16_t disk);
   enum class Presence : uint8_t {
     kPresent,
@@ -217,9 +216,7 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   bool mark_failure_logged_ CURVEFS_GUARDED_BY(mark_mu_) = false;
 
   mutable Mutex mu_;
-  CondVar changed_;      // Signals changes of entries, shared reads and fills.
-  CondVar upload_work_;  // Signals a new upload, or stop_.
-  CondVar stopping_;
+  CondVar changed_;  // Signals changes of entries, shared reads and fills.
   CacheIndex index_ CURVEFS_GUARDED_BY(mu_);
   std::deque<ObjectName> uploads_
       CURVEFS_GUARDED_BY(mu_);  // May include objects that have been deleted since.
@@ -244,8 +241,12 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   RecentObjects recent_misses_ CURVEFS_GUARDED_BY(mu_);
   DiskCacheStats stats_ CURVEFS_GUARDED_BY(mu_);
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<std::thread> threads_;
-  std::optional<FillQueue> fills_;  // Set by Open. Its threads use the other members.
+  DeferredTask uploader_{[this] { UploadPending(); }, options_.upload_threads};
+  DeferredTask checker_{options_.check_interval, [this] {
+                          CheckDisks();
+                          checker_.Schedule();
+                        }};
+  std::optional<FillQueue> fills_;  // Set by Open. Its writes use the other members.
 };
 
 }  // namespace curvefs::object

@@ -135,7 +135,7 @@ Result<uint32_t> DiskCacheStore::PutPending(const ObjectName& name, const Buffer
   ++pending_;
   pending_bytes_ += bytes;
   uploads_.push_back(name);
-  upload_work_.NotifyOne();
+  uploader_.FlushNow();
   return digest;
 }
 
@@ -233,7 +233,7 @@ Status DiskCacheStore::DropLocal(const ObjectName& name, SteadyTime until, bool*
   } else {
     e.state = State::kPending;
     uploads_.push_back(name);
-    upload_work_.NotifyOne();
+    uploader_.FlushNow();
   }
   changed_.NotifyAll();
   return s;
@@ -331,21 +331,17 @@ Status DiskCacheStore::Upload(const ObjectName& name, CacheDisk& disk, uint32_t 
   return inner_->Sync(std::span(&name, 1));
 }
 
-void DiskCacheStore::UploadMain() {
+void DiskCacheStore::UploadPending() {
   RelockableMutexLock lock(mu_);
   while (!stop_) {
     const SteadyTime now = Clock::System().Steady();
     for (; !delayed_uploads_.empty() && delayed_uploads_.begin()->first <= now;
          delayed_uploads_.erase(delayed_uploads_.begin()))
       uploads_.push_back(delayed_uploads_.begin()->second);
-    if (uploads_.empty() && delayed_uploads_.empty()) {
-      upload_work_.Wait(mu_);
-      continue;
-    }
-    if (uploads_.empty() || now < retry_at_) {
-      upload_work_.WaitUntil(mu_, uploads_.empty() ? delayed_uploads_.begin()->first : retry_at_);
-      continue;
-    }
+    if (!delayed_uploads_.empty()) uploader_.ScheduleAt(delayed_uploads_.begin()->first);
+    if (uploads_.empty()) return;
+    if (now < retry_at_) return uploader_.ScheduleAt(retry_at_);
+    if (uploads_.size() > 1) uploader_.FlushNow();
     const ObjectName name = uploads_.front();
     uploads_.pop_front();
     Entry* e = index_.Find(name);
@@ -437,7 +433,6 @@ void DiskCacheStore::EndUpload(const ObjectName& name, Status status, Fault faul
     }
   }
   changed_.NotifyAll();
-  upload_work_.NotifyOne();
 }
 
 // Returns true if every object is in the store or lost. Files may remain on a disk that fails to remove them.
@@ -453,7 +448,7 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   RelockableMutexLock lock(mu_);
   retry_at_ = {};
   for (const auto& [due, name] : std::exchange(delayed_uploads_, {})) uploads_.push_back(name);
-  upload_work_.NotifyAll();
+  uploader_.FlushNow();
   while (!AllStored()) {
     const uint64_t objects = pending_, bytes = pending_bytes_;
     const bool refused = ownership_lost_;

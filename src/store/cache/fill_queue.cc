@@ -4,19 +4,11 @@
 
 namespace curvefs::object {
 
-FillQueue::FillQueue(Writer write, bool waits) : write_(std::move(write)), waits_(waits) {
-  if (!write_) return;
-  for (const char* name : {"cfs-fill-0", "cfs-fill-1"})
-    threads_.emplace_back([this] { WriteMain(); }).SetName(name);
-}
+FillQueue::FillQueue(Writer write, bool waits) : write_(std::move(write)), waits_(waits) {}
 
 FillQueue::~FillQueue() {
-  {
-    const MutexLock lock(mu_);
-    stop_ = true;
-  }
-  added_.NotifyAll();
-  for (Thread& thread : threads_) thread.Join();
+  const MutexLock lock(mu_);
+  stop_ = true;
 }
 
 void FillQueue::Add(const ObjectName& name, uint32_t digest, BufferList data) {
@@ -31,7 +23,7 @@ void FillQueue::Add(const ObjectName& name, uint32_t digest, BufferList data) {
   if (!fills_.try_emplace(name, Fill{std::move(data), digest}).second) return;
   bytes_ += bytes;
   waiting_.push_back(name);
-  added_.NotifyOne();
+  writer_.FlushNow();
 }
 
 bool FillQueue::Contains(const ObjectName& name) const {
@@ -83,13 +75,12 @@ void FillQueue::Erase(const ObjectName& name) {
   erased_.NotifyAll();
 }
 
-void FillQueue::WriteMain() {
+void FillQueue::WriteWaiting() {
   RelockableMutexLock lock(mu_);
-  for (;;) {
-    while (!stop_ && waiting_.empty()) added_.Wait(mu_);
-    if (stop_) return;
+  while (!stop_ && !waiting_.empty()) {
     const ObjectName name = std::move(waiting_.front());
     waiting_.pop_front();
+    if (!waiting_.empty()) writer_.FlushNow();
     const BufferList data = fills_.at(name).data;
     lock.Unlock();
     write_(name, data);

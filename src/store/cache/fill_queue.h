@@ -1,4 +1,4 @@
-// FillQueue holds the objects that wait to be written to a read cache, and writes them on its own threads.
+// FillQueue holds the objects that wait to be written to a read cache, and writes them in the background.
 // Reads can use their data meanwhile.
 #pragma once
 
@@ -8,8 +8,8 @@
 #include <optional>
 #include <vector>
 
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
-#include "common/base/thread.h"
 #include "store/object_store.h"
 
 namespace curvefs::object {
@@ -41,18 +41,18 @@ class FillQueue {
     BufferList data;
     uint32_t digest = 0;
   };
-  void WriteMain();
+  void WriteWaiting();
   void Erase(const ObjectName& name) CURVEFS_REQUIRES(mu_);
 
   const Writer write_;
   const bool waits_;
   mutable Mutex mu_;  // A leaf in the lock order.
-  CondVar added_, erased_;
+  CondVar erased_;
   std::map<ObjectName, Fill> fills_ CURVEFS_GUARDED_BY(mu_);
   std::deque<ObjectName> waiting_ CURVEFS_GUARDED_BY(mu_);  // Those whose write has not started.
   uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0, skipped_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stalled_ CURVEFS_GUARDED_BY(mu_) = false, stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<Thread> threads_;
+  DeferredTask writer_{[this] { WriteWaiting(); }, /*max_runs=*/2};
 };
 
 }  // namespace curvefs::object

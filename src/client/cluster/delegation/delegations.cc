@@ -51,10 +51,6 @@ Delegations::Delegations(CopysetClient& copyset, DelegationOptions options,
       state_(copyset.fs()) {
   if (!options_.enabled) return;
   copyset_.OnDelegationRecall([this](const proto::LeaseRecall& recall) { OnRecall(recall); });
-  sender_ = Thread([this] { RunSender(); });
-  sender_.SetName("cfs-delegation");
-  data_writer_ = Thread([this] { RunDataWriter(); });
-  data_writer_.SetName("cfs-deferred");
 }
 
 Delegations::~Delegations() {
@@ -62,16 +58,16 @@ Delegations::~Delegations() {
   copyset_.OnDelegationRecall(nullptr);
   Stop();
   copyset_.Stop();
-  sender_.Join();
-  data_writer_.Join();
+  sender_.Stop();
+  RunSender();  // Reports the lost operations.
+  data_writer_.Stop();
 }
 
 void Delegations::Stop() {
   const MutexLock lock(mu_);
   stop_ = true;
   changed_.NotifyAll();
-  sender_wake_.NotifyAll();
-  writer_wake_.NotifyAll();
+  if (active_) sender_.FlushNow();
 }
 
 // ---- Waiting
@@ -112,14 +108,14 @@ Status Delegations::Await(const std::function<bool()>& done) {
 void Delegations::RequestFlush() {
   if (awaited_ == state_.queue().last()) return;
   flush_to_ = awaited_ = state_.queue().last();
-  sender_wake_.NotifyOne();
-  if (state_.queue().deferred_files() > 0) writer_wake_.NotifyOne();
+  sender_.FlushNow();
+  if (state_.queue().deferred_files() > 0) data_writer_.FlushNow();
 }
 
 void Delegations::RequestReturn(InodeId delegation) {
   state_.Drain(delegation);
   returns_due_ = true;
-  sender_wake_.NotifyOne();
+  sender_.FlushNow();
   if (state_.Find(delegation)->last_position > state_.queue().taken()) RequestFlush();
 }
 
@@ -152,7 +148,7 @@ Status Delegations::AwaitSettled(InodeId inode) {
 // The sender resets the state, because only it knows the outcome of the batch in flight.
 Status Delegations::AwaitReset() {
   session_ended_ = true;
-  sender_wake_.NotifyOne();
+  sender_.FlushNow();
   return Await([&]() CURVEFS_REQUIRES(mu_) { return !session_ended_; });
 }
 
@@ -186,14 +182,14 @@ void Delegations::NoteQueued(SteadyTime now) {
   if (queue.last() == queue.taken()) return;
   if (!queued_at_) {
     queued_at_ = now;
-    sender_wake_.NotifyOne();
+    sender_.ScheduleAt(now + kBatchDelay);
   }
   const bool large = queue.size() >= kMaxQueuedOperations / 4 || queue.weight() >= kMaxQueuedWeight / 4 ||
                      queue.deferred_files() >= kMaxDeferredFiles / 2;
   if (!large || flush_to_ > queue.taken()) return;
   flush_to_ = queue.last();
-  sender_wake_.NotifyOne();
-  writer_wake_.NotifyOne();
+  sender_.FlushNow();
+  data_writer_.FlushNow();
 }
 
 Result<bool> Delegations::TryMutate(const DelegableMutation& mutation) {
@@ -356,7 +352,7 @@ Result<bool> Delegations::Acquire(InodeId inode, const DelegableMutation& mutati
   }
   validity_ = std::chrono::milliseconds(std::max(grant->valid_ms(), 1U));
   mutated_at_ = now;
-  sender_wake_.NotifyOne();
+  sender_.FlushNow();
   return true;
 }
 
@@ -432,7 +428,7 @@ Status Delegations::PrepareRequest(const DelegableMutation& mutation, const Atte
     // The caller holds the file's flush lock, and has flushed the data that the mutation does not replace.
     if (&operand == &mutation.operands.front()) {
       state_.queue().NoteStored(operand.inode, state_.queue().last());
-      sender_wake_.NotifyOne();
+      sender_.FlushNow();
     }
   }
   if (mutation.kind == kBackground && needed.empty()) return {};
@@ -535,7 +531,7 @@ bool Delegations::DeferData(InodeId file, std::optional<uint64_t> version) {
   mutated_at_ = now;
   if (!deferred_at_) {
     deferred_at_ = now;
-    writer_wake_.NotifyOne();
+    data_writer_.ScheduleAt(flush_to_ > queue.LastCut() ? now : now + kDataDelay);
   }
   NoteQueued(now);
   return true;

@@ -4,7 +4,7 @@
 //   ASSIGN_OR_RETURN(const bool local, delegations.TryMutate(mutation));
 //   if (!local) ... send the mutation as a request of its own ...
 //
-// One thread sends the batches, one at a time. Another has the data of deferred files stored.
+// One background task sends the batches, one at a time. Another has the data of deferred files stored.
 //
 // Thread-safe. A call that waits for the leader fails with kUnavailable after Options::timeout, after Stop(),
 // or if its caller is killed (client/cluster/request_context.h). One that waits for data that cannot be
@@ -14,6 +14,7 @@
 #include <atomic>
 #include <functional>
 #include <optional>
+#include <thread>
 #include <vector>
 
 #include "client/cluster/cache/walk_predictor.h"
@@ -21,8 +22,8 @@
 #include "client/cluster/delegation/delegation_state.h"
 #include "client/cluster/meta_client.h"
 #include "client/cluster/rpc/copyset_client.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
-#include "common/base/thread.h"
 
 namespace curvefs::client {
 
@@ -89,6 +90,10 @@ class Delegations {
   void AddCounters(CounterSums& sums);
 
  private:
+  // How long operations and deferred data wait for others to share a batch or a pack with.
+  static constexpr Duration kBatchDelay = std::chrono::milliseconds(30),
+                            kDataDelay = std::chrono::milliseconds(50);
+
   using Phase = DelegationState::Phase;
   using Attempt = DelegationState::Attempt;
   // What one mutation has already tried, so that it tries nothing twice.
@@ -122,7 +127,7 @@ class Delegations {
   void RequestReturn(InodeId delegation) CURVEFS_REQUIRES(mu_);
   void OnRecall(const proto::LeaseRecall& recall);
 
-  // delegation_threads.cc: the background threads.
+  // delegation_tasks.cc: the background tasks.
   void RunSender();
   void ReturnUnneeded(SteadyTime now) CURVEFS_REQUIRES(mu_);
   void Send(DelegationState::Batch batch) CURVEFS_REQUIRES(mu_);
@@ -142,7 +147,7 @@ class Delegations {
   Mutex handler_mu_;  // Held while `handler_` runs. Acquired before `mu_`.
 
   Mutex mu_;  // Not held during RPCs. Acquired before the mutexes of the CopysetClient and its LeaseCache.
-  CondVar changed_, sender_wake_, writer_wake_;
+  CondVar changed_;
   DelegationState state_ CURVEFS_GUARDED_BY(mu_);
   DelegationPolicy policy_ CURVEFS_GUARDED_BY(mu_);
   WalkPredictor walk_;
@@ -167,8 +172,9 @@ class Delegations {
   SteadyTime no_deferrals_until_ CURVEFS_GUARDED_BY(mu_){};
 
   DelegationCounters counters_ CURVEFS_GUARDED_BY(mu_);
-  std::thread::id data_writer_id_ CURVEFS_GUARDED_BY(mu_);
-  Thread sender_, data_writer_;
+  std::thread::id data_writer_id_ CURVEFS_GUARDED_BY(mu_);  // Set during StoreDeferred.
+  SteadyTime next_idle_check_ CURVEFS_GUARDED_BY(mu_){}, next_retry_ CURVEFS_GUARDED_BY(mu_){};
+  DeferredTask sender_{[this] { RunSender(); }}, data_writer_{[this] { RunDataWriter(); }};
 };
 
 }  // namespace curvefs::client

@@ -20,7 +20,7 @@ class InMemoryMds {
  public:
   explicit InMemoryMds(size_t count = 1, Duration session_time = std::chrono::seconds(60),
                        net::TlsFiles tls = {})
-      : session_time_(session_time), tls_(std::move(tls)), loop_("mds") {
+      : session_time_(session_time), tls_(std::move(tls)) {
     OnLoop([this] { store_ = std::make_unique<mds::MemoryStore>(loop_); });
     servers_.resize(count);
     for (size_t i = 0; i < count; ++i) Start(i);
@@ -126,7 +126,7 @@ class InMemoryMds {
 
   const Duration session_time_;
   const net::TlsFiles tls_;
-  ThreadLoop loop_;
+  TaskQueue loop_;
   std::unique_ptr<mds::MemoryStore> store_;
   std::vector<Server> servers_;
 };

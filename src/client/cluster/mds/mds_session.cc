@@ -68,21 +68,17 @@ Result<std::unique_ptr<MdsSession>> MdsSession::Begin(MdsSessionOptions options)
         elapsed < MdsClientOptions().timeout)
       continue;
     if (mounted.code() != Code::kBusy || elapsed >= session->options_.creation_timeout) break;
-    std::this_thread::sleep_for(kCreationPollInterval);
+    SleepFor(kCreationPollInterval);
   }
   RETURN_IF_ERROR(mounted);
-  session->thread_ = std::thread([p = session.get()] { p->Run(); });
+  session->renewed_at_ = Clock::System().Steady();
+  session->task_.FlushNow();
   return session;
 }
 
 MdsSession::~MdsSession() {
-  {
-    const MutexLock lock(mu_);
-    stopped_ = true;
-    changed_.NotifyAll();
-  }
   mds_->Stop();
-  if (thread_.joinable()) thread_.join();
+  task_.Stop();
   if (begun() == 0) return;
   // Use short attempts, so that one unresponsive MDS leaves time to try the others.
   auto mds = MdsClient::Create({.servers = options_.mds,
@@ -251,34 +247,27 @@ Status MdsSession::Refresh(const std::optional<proto::MountReport>& report, bool
   return {};
 }
 
-void MdsSession::Run() {
-  bool healthy = true, reported_idle = false;
-  SteadyTime renewed_at = Clock::System().Steady();
-  for (SteadyTime report_at = options_.make_report ? renewed_at : SteadyTime::max();;) {
-    bool renewal_due;
-    {
-      const MutexLock lock(mu_);
-      const SteadyTime renew_at = renewed_at + time_ / (healthy ? 3 : 12);
-      while (!stopped_ && changed_.WaitUntil(mu_, std::min(renew_at, report_at))) {
-      }
-      if (stopped_) return;
-      renewal_due = Clock::System().Steady() >= renew_at;
-    }
-    std::optional<proto::MountReport> report;
-    if (options_.make_report) {
-      report = options_.make_report();
-      report_at = Clock::System().Steady() + kReportInterval;
-    }
-    if (!renewal_due && (!report || !healthy || (reported_idle && IsIdle(*report)))) continue;
-    const Status status = Refresh(report, /*fetch_settings=*/renewal_due);
-    reported_idle = status.ok() && report && IsIdle(*report);
-    if (renewal_due) renewed_at = Clock::System().Steady();
-    if (status.code() == Code::kInterrupted) return;
-    if (!status.ok() && healthy)
-      LogWarning("failed to renew the MDS session; will retry", {{"fs", options_.fs}, {"error", status}});
-    if (status.ok() && !healthy) LogInfo("MDS session renewal has recovered", {{"fs", options_.fs}});
-    healthy = status.ok();
+SteadyTime MdsSession::NextRenewal() const {
+  const MutexLock lock(mu_);
+  return renewed_at_ + time_ / (healthy_ ? 3 : 12);
+}
+
+void MdsSession::RefreshIfDue() {
+  const bool renewal_due = Clock::System().Steady() >= NextRenewal();
+  std::optional<proto::MountReport> report;
+  if (options_.make_report) {
+    report = options_.make_report();
+    task_.ScheduleAt(Clock::System().Steady() + kReportInterval);
   }
+  if (!renewal_due && (!report || !healthy_ || (reported_idle_ && IsIdle(*report)))) return;
+  const Status status = Refresh(report, /*fetch_settings=*/renewal_due);
+  reported_idle_ = status.ok() && report && IsIdle(*report);
+  if (renewal_due) renewed_at_ = Clock::System().Steady();
+  if (status.code() == Code::kInterrupted) return;
+  if (!status.ok() && healthy_)
+    LogWarning("failed to renew the MDS session; will retry", {{"fs", options_.fs}, {"error", status}});
+  if (status.ok() && !healthy_) LogInfo("MDS session renewal has recovered", {{"fs", options_.fs}});
+  healthy_ = status.ok();
 }
 
 }  // namespace curvefs::client

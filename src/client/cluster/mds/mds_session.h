@@ -6,9 +6,9 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <thread>
 
 #include "client/cluster/mds/mds_client.h"
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
 #include "meta/model/squash.h"
@@ -78,7 +78,8 @@ class MdsSession {
   Status Mount();
   Status Refresh(const std::optional<proto::MountReport>& report, bool fetch_settings);
   uint64_t KeysVersion(const proto::FsInfo& fs) const;
-  void Run();
+  void RefreshIfDue();
+  SteadyTime NextRenewal() const;
 
   const MdsSessionOptions options_;
   const std::unique_ptr<MdsClient> mds_;
@@ -86,17 +87,22 @@ class MdsSession {
   bool read_only_ = false, confined_ = false, serves_cache_ = false;
   std::string subdir_;
   meta::Squash squash_;
-  uint64_t keys_version_ = 0;  // The version of `s3_keys_`. Used only by the session's thread.
+  // After Begin, only `task_` uses these.
+  uint64_t keys_version_ = 0;  // The version of `s3_keys_`.
+  bool healthy_ = true, reported_idle_ = false;
+  SteadyTime renewed_at_{};
+
   mutable Mutex mu_;
-  CondVar changed_;
-  bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;
   uint64_t id_ CURVEFS_GUARDED_BY(mu_) = 0;  // Zero while there is no session.
   uint64_t begun_ CURVEFS_GUARDED_BY(mu_) = 0;
   Duration time_ CURVEFS_GUARDED_BY(mu_){};  // The session timeout.
   Result<proto::S3Keys> s3_keys_ CURVEFS_GUARDED_BY(mu_) = Fail(Code::kNotFound);
   std::string recovery_key_ CURVEFS_GUARDED_BY(mu_);
   proto::ObjectCodes codes_ CURVEFS_GUARDED_BY(mu_);
-  std::thread thread_;
+  DeferredTask task_{[this] {
+    RefreshIfDue();
+    task_.ScheduleAt(NextRenewal());
+  }};
 };
 
 }  // namespace curvefs::client

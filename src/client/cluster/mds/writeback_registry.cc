@@ -116,7 +116,7 @@ Status WritebackRegistry::Announce() {
 }
 
 void WritebackRegistry::StartReporting(object::DiskCacheStore& cache) {
-  loop_ = std::make_unique<ThreadLoop>("wb-registry");
+  loop_ = std::make_unique<TaskQueue>();
   loop_->Post([this, &cache] { ReportPeriodically(cache); });
 }
 

@@ -93,7 +93,7 @@ class WritebackRegistry {
   std::map<std::string, Known> known_ CURVEFS_GUARDED_BY(mu_);  // The directories that have an id.
   Status failure_ CURVEFS_GUARDED_BY(mu_);                      // The result of the last Announce().
   SteadyTime retry_at_ CURVEFS_GUARDED_BY(mu_){};
-  std::unique_ptr<ThreadLoop> loop_;
+  std::unique_ptr<TaskQueue> loop_;
 };
 
 }  // namespace curvefs::client

@@ -51,7 +51,6 @@ Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions 
                 fmt::format("no metaserver address is known for copyset {}", options.copyset));
   std::unique_ptr<CopysetClient> client(new CopysetClient(std::move(options)));
   RETURN_IF_ERROR(client->ReopenSession(0, client->options_.open_timeout));
-  client->keep_alive_ = Thread([p = client.get()] { p->RunKeepAlive(); });
   return client;
 }
 
@@ -62,7 +61,7 @@ CopysetClient::CopysetClient(CopysetClientOptions options)
 
 CopysetClient::~CopysetClient() {
   Stop();
-  keep_alive_.Join();
+  keep_alive_.Stop();
   replays_after_disconnect_ = false;
   {
     MutexLock lock(lifetime_->mu);
@@ -128,7 +127,7 @@ uint64_t CopysetClient::session() {
 void CopysetClient::ScheduleReplay() {
   MutexLock lock(mu_);
   replayed_ = false;
-  changed_.NotifyAll();
+  ScheduleKeepAlive();
 }
 
 void CopysetClient::OnNewLeader(std::function<bool()> f) {
@@ -144,7 +143,7 @@ CopysetClient::SessionState CopysetClient::session_state() {
 
 void CopysetClient::ScheduleLeaseRenewal() {
   MutexLock lock(mu_);
-  if (options_.leases && !std::exchange(renew_leases_, true)) changed_.NotifyAll();
+  if (options_.leases && !std::exchange(renew_leases_, true)) ScheduleKeepAlive();
 }
 
 void CopysetClient::OnDelegationRecall(std::function<void(const proto::LeaseRecall&)> f) {
@@ -171,7 +170,8 @@ void CopysetClient::ObserveSession(uint64_t session, uint64_t term, SteadyTime s
   }
   term_ = term;
   replayed_ = first;
-  changed_.NotifyAll();
+  if (first) kept_alive_at_ = Clock::System().Steady();
+  ScheduleKeepAlive();
 }
 
 void CopysetClient::ReleaseSequence(const Ticket& ticket) {
@@ -407,55 +407,53 @@ Status CopysetClient::KeepAlive(bool with_leases) {
   return {};
 }
 
-void CopysetClient::RunKeepAlive() {
-  for (;;) {
-    std::function<bool()> replay;
-    std::pair<uint64_t, uint64_t> replay_for;
-    bool with_leases = false;
-    {
-      MutexLock lock(mu_);
-      const SteadyTime begin = Clock::System().Steady();
-      auto until = [&] {
-        mu_.AssertHeld();
-        return begin +
-               (expedited_ ? kExpeditedKeepAliveInterval : std::min(lease_ / 3, kMaxKeepAliveInterval));
-      };
-      while (!stopped_ && replayed_ && !renew_leases_ && Clock::System().Steady() < until())
-        changed_.WaitUntil(mu_, until());
-      if (stopped_) return;
-      with_leases = std::exchange(renew_leases_, false);
-      replay_for = {session_, term_};
-      if (!replayed_) replay = on_new_leader_;
-      if (!replayed_ && !replay) last_replay_ = replay_for;  // The session has no such state.
-      replayed_ = true;
-      replaying_ = replay != nullptr;
-    }
-    const bool replay_failed = replay && !replay();
-    if (replay) {
-      MutexLock lock(mu_);
-      if (!replay_failed) last_replay_ = replay_for;
-      replaying_ = false;
-      changed_.NotifyAll();
-    }
-    // After a replay, this renewal lets the leader end its grace period.
-    if (Status s = KeepAlive(with_leases); !s.ok())
-      LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
-    MutexLock lock(mu_);
-    expedited_ = false;
-    if (!replay_failed) continue;
-    // Retry the replay. Otherwise the leader would eventually grant this mount's locks to other mounts.
-    const SteadyTime until = Clock::System().Steady() + kReplayRetryDelay;
-    while (!stopped_ && Clock::System().Steady() < until) changed_.WaitUntil(mu_, until);
-    replayed_ = false;
-  }
+SteadyTime CopysetClient::NextKeepAlive() const {
+  if (stopped_ || session_ == 0) return SteadyTime::max();
+  if (replay_failed_) return kept_alive_at_ + kReplayRetryDelay;
+  if (!replayed_ || renew_leases_) return kept_alive_at_;
+  return kept_alive_at_ +
+         (expedited_ ? kExpeditedKeepAliveInterval : std::min(lease_ / 3, kMaxKeepAliveInterval));
 }
 
-// Called when the leader may have changed, so that the keep-alive thread finds out soon.
+void CopysetClient::RunKeepAlive() {
+  std::function<bool()> replay;
+  std::pair<uint64_t, uint64_t> replay_for;
+  bool with_leases = false;
+  {
+    MutexLock lock(mu_);
+    if (Clock::System().Steady() < NextKeepAlive()) return ScheduleKeepAlive();
+    with_leases = std::exchange(renew_leases_, false);
+    replay_for = {session_, term_};
+    if (!replayed_) replay = on_new_leader_;
+    if (!replayed_ && !replay) last_replay_ = replay_for;  // The session has no such state.
+    replayed_ = true;
+    replaying_ = replay != nullptr;
+  }
+  const bool replay_failed = replay && !replay();
+  if (replay) {
+    MutexLock lock(mu_);
+    if (!replay_failed) last_replay_ = replay_for;
+    replaying_ = false;
+    changed_.NotifyAll();
+  }
+  // After a replay, this renewal lets the leader end its grace period.
+  if (Status s = KeepAlive(with_leases); !s.ok())
+    LogWarning("failed to renew the metaserver session", {{"copyset", options_.copyset}, {"error", s}});
+  MutexLock lock(mu_);
+  expedited_ = false;
+  kept_alive_at_ = Clock::System().Steady();
+  replay_failed_ = replay_failed;
+  // Retry the replay. Otherwise the leader would eventually grant this mount's locks to other mounts.
+  if (replay_failed) replayed_ = false;
+  ScheduleKeepAlive();
+}
+
+// Called when the leader may have changed, so that RunKeepAlive finds out soon.
 void CopysetClient::ExpediteKeepAlive() {
   MutexLock lock(mu_);
   if (expedited_) return;
   expedited_ = true;
-  changed_.NotifyAll();
+  ScheduleKeepAlive();
 }
 
 bool CopysetClient::Pause(Duration time) {

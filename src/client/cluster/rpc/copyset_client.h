@@ -19,10 +19,10 @@
 #include "client/cluster/cache/lease_cache.h"
 #include "client/cluster/rpc/leader_clock.h"
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
-#include "common/base/thread.h"
 #include "common/net/blocking_client.h"
 #include "meta/model/transaction.h"
 #include "meta/proto/meta_methods.h"
@@ -190,7 +190,7 @@ class CopysetClient {
   SessionState session_state();
   // Renews the session now, or opens a new one if it has expired.
   Status RenewSession() { return KeepAlive(/*with_leases=*/false); }
-  // Makes the keep-alive thread extend the read leases. Does not wait.
+  // Extends the read leases in the background.
   void ScheduleLeaseRenewal();
   // Opens a new session to replace `ended`, unless another thread already has.
   Status ReopenSession(uint64_t ended) { return ReopenSession(ended, options_.timeout); }
@@ -198,7 +198,7 @@ class CopysetClient {
   // The three On...() functions register a callback. Passing null unregisters it, and waits for a running
   // call to finish.
 
-  // `f` runs on the keep-alive thread after a change of leader or session, to replay the in-memory state that
+  // `f` runs in the background after a change of leader or session, to replay the in-memory state that
   // was sent with CallInSession(). It runs again later if it returns false.
   void OnNewLeader(std::function<bool()> f);
   // Schedules the OnNewLeader() callback. Use it when the leader's view of the session may differ from this
@@ -255,6 +255,8 @@ class CopysetClient {
   Status ReopenSession(uint64_t ended, Duration timeout);
   Status KeepAlive(bool with_leases);
   void RunKeepAlive();
+  SteadyTime NextKeepAlive() const CURVEFS_REQUIRES(mu_);
+  void ScheduleKeepAlive() CURVEFS_REQUIRES(mu_) { keep_alive_.ScheduleAt(NextKeepAlive()); }
   bool RecallHasTimedOut(Duration waited);
   void ExpediteKeepAlive();
   void ObserveSession(uint64_t session, uint64_t term, SteadyTime sent);
@@ -316,6 +318,8 @@ class CopysetClient {
   std::pair<uint64_t, uint64_t> last_replay_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime confirmed_at_ CURVEFS_GUARDED_BY(mu_){};
   bool renew_leases_ CURVEFS_GUARDED_BY(mu_) = false;
+  SteadyTime kept_alive_at_ CURVEFS_GUARDED_BY(mu_){};  // When RunKeepAlive last finished.
+  bool replay_failed_ CURVEFS_GUARDED_BY(mu_) = false;  // In that run.
   bool expedited_ CURVEFS_GUARDED_BY(mu_) = false;
   std::function<bool()> on_new_leader_ CURVEFS_GUARDED_BY(mu_);
   bool replaying_ CURVEFS_GUARDED_BY(mu_) = false;  // `on_new_leader_` is running.
@@ -323,7 +327,7 @@ class CopysetClient {
   std::function<void(const proto::LeaseRecall&)> on_delegation_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
   std::function<OpenInodeList(std::span<const InodeId>)> on_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
   Mutex renewing_;  // Held while a session is being opened. Acquired before `mu_`.
-  Thread keep_alive_;
+  DeferredTask keep_alive_{[this] { RunKeepAlive(); }};
 };
 
 }  // namespace curvefs::client

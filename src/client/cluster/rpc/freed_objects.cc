@@ -99,7 +99,7 @@ Status FreedObjects::Release(std::span<const proto::FreedObject> freed) {
   return {};
 }
 
-void FreedObjectsThread::RunRound() {
+void FreedObjectsTask::RunRound() {
   // After a failure, pause long enough for another mount to take over.
   if (retry_at_ && Clock::System().Steady() < *retry_at_) return task_.Schedule();
   const Result<size_t> deleted = paused_ ? 0 : freed_.DeleteSome();

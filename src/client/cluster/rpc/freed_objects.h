@@ -78,13 +78,13 @@ class FreedObjects {
   std::map<uint64_t, DeletionDelay> held_;  // By copyset.
 };
 
-// The thread with which a mount deletes freed objects and runs ClusterMeta's periodic maintenance.
+// The background task with which a mount deletes freed objects and runs ClusterMeta's periodic maintenance.
 // Thread-safe.
-class FreedObjectsThread {
+class FreedObjectsTask {
  public:
   // Checks for freed objects every `interval`, unless `paused`, which must outlive this object, is set.
-  FreedObjectsThread(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
-                     FreedObjects::Rounds rounds, const std::atomic<bool>& paused)
+  FreedObjectsTask(ClusterMeta& meta, object::ObjectStore& objects, Duration interval,
+                   FreedObjects::Rounds rounds, const std::atomic<bool>& paused)
       : meta_(meta),
         freed_(meta, objects, std::move(rounds)),
         paused_(paused),

@@ -197,7 +197,7 @@ class RemoteMeta final {
   ListAhead list_ahead_;
   DirectoryPrefetch prefetch_;
   WalkPredictor walk_;
-  Delegations delegations_;  // Its threads use `open_`.
+  Delegations delegations_;  // Its tasks use `open_`.
 };
 
 }  // namespace curvefs::client

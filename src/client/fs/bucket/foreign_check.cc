@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "meta/model/keys.h"
@@ -61,7 +61,7 @@ Result<std::vector<ForeignCheck::Problem>> ForeignCheck::Run(
   constexpr int kMaxFailuresInARow = 100;
   std::vector<Problem> problems;
   if (needed_.empty()) return problems;
-  data::Workers workers(15, "cfs-check");
+  data::ParallelLoop workers(15);
   Mutex mu;  // Guards the next two variables, `unreachable` and `failures`.
   uint64_t done = 0;
   Status cancelled;

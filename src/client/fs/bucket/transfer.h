@@ -7,7 +7,7 @@
 #include <string>
 
 #include "client/control/control_server.h"
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 #include "common/base/cancellation.h"
 
 namespace curvefs::fs {
@@ -37,7 +37,7 @@ class Transfer {
   std::map<std::string, uint64_t> counters_ CURVEFS_GUARDED_BY(mu_);
   Status failure_ CURVEFS_GUARDED_BY(mu_);
   const CancellationScope scope_{[this] { return !status().ok(); }};
-  data::Workers workers_{15, "cfs-transfer"};
+  data::ParallelLoop workers_{15};
 };
 
 }  // namespace curvefs::fs

@@ -11,7 +11,7 @@
 namespace curvefs::mds {
 
 MdsServer::MdsServer(MdsServerOptions options)
-    : options_(std::move(options)), started_(Clock::System().Steady()), loop_("mds") {}
+    : options_(std::move(options)), started_(Clock::System().Steady()) {}
 
 Result<std::unique_ptr<MdsServer>> MdsServer::Start(MdsServerOptions options) {
   std::unique_ptr<MdsServer> server(new MdsServer(std::move(options)));

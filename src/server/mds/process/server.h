@@ -55,7 +55,7 @@ class MdsServer {
   MdsServerOptions options_;
   std::string address_;
   SteadyTime started_;
-  ThreadLoop loop_;
+  TaskQueue loop_;
   std::vector<std::unique_ptr<Coordinator>>
       etcd_members_;                          // One per endpoint, for health checks on the loop.
   std::unique_ptr<Coordinator> coordinator_;  // This and the next two members are used only on the loop.

@@ -151,7 +151,7 @@ Status MetaServer::Open() {
                    RollbackGuard::Open(disk, options_.dir, dir_->id(), durable_seq, std::move(rollback)));
   sync_ = std::make_unique<SyncThread>(
       *log_, [this] { rollback_guard_->AfterSync(); }, [this] { dir_->ProbeDisk(); });
-  background_ = std::make_unique<ThreadLoop>("background");
+  background_ = std::make_unique<TaskQueue>();
   TrimPeriodically(*log_, *background_);
   return {};
 }

@@ -156,7 +156,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   // For reports, which run on an event loop and must not hang with the disk.
   mutable TimedDisk report_disk_{
       Disk::Posix(), options_.dir, {.brief = std::chrono::seconds(1)}, TimedCalls::Use::kOptional};
-  std::unique_ptr<ThreadLoop> background_;
+  std::unique_ptr<TaskQueue> background_;
   std::vector<std::unique_ptr<CopysetLoop>> loops_;
   std::unique_ptr<raft::NetTransport> transport_;
   std::unique_ptr<net::Server> server_;

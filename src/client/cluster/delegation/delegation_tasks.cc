@@ -1,4 +1,4 @@
-// Delegations: the thread that sends batches, and the thread that has deferred data stored.
+// Delegations: the task that sends batches, and the task that has deferred data stored.
 #include <algorithm>
 
 #include "client/cluster/delegation/delegations.h"
@@ -7,10 +7,6 @@
 
 namespace curvefs::client {
 namespace {
-
-// How long operations and deferred data wait for others to share a batch or a pack with.
-constexpr Duration kBatchDelay = std::chrono::milliseconds(30);
-constexpr Duration kDataDelay = std::chrono::milliseconds(50);
 
 // A delegation is returned after this long without a mutation of the mount, or of the inodes that it covers.
 constexpr Duration kMountIdle = std::chrono::milliseconds(400);
@@ -31,12 +27,12 @@ constexpr Duration kNoTimeout = std::chrono::hours(24 * 365 * 100);
 void Delegations::RunSender() {
   const MutexLock lock(mu_);
   OperationQueue& queue = state_.queue();
-  for (SteadyTime next_idle_check{}; !stop_;) {
+  while (!stop_) {
     if (session_ended_) Reset({Code::kFenced, "the metaserver has ended the session"}, 0);
     const SteadyTime now = Clock::System().Steady();
-    if (now >= next_idle_check) {
+    if (now >= next_idle_check_) {
       ReturnUnneeded(now);
-      next_idle_check = now + kIdleCheckInterval;
+      next_idle_check_ = now + kIdleCheckInterval;
     }
     const bool due = flush_to_ > queue.taken() || (queued_at_ && now >= *queued_at_ + kBatchDelay);
     const bool with_operations = due && queue.LastCut() > queue.taken();
@@ -45,14 +41,10 @@ void Delegations::RunSender() {
       Send(state_.TakeBatch(with_operations));
       continue;
     }
-    // If the queue is due but blocked, the data writer wakes this thread.
-    SteadyTime until = state_.delegations().empty() ? SteadyTime::max() : next_idle_check;
+    // If the queue is due but blocked, the data writer schedules this task.
+    SteadyTime until = state_.delegations().empty() ? SteadyTime::max() : next_idle_check_;
     if (queued_at_ && !due) until = std::min(until, *queued_at_ + kBatchDelay);
-    if (until == SteadyTime::max()) {
-      sender_wake_.Wait(mu_);
-    } else {
-      sender_wake_.WaitUntil(mu_, until);
-    }
+    return sender_.ScheduleAt(until);
   }
   if (queue.last() > queue.committed())
     Reset({Code::kUnavailable, "the mount stopped before they were sent"}, 0);
@@ -122,7 +114,7 @@ void Delegations::Send(DelegationState::Batch batch) {
   if (!response) {
     const bool again = return_all_;
     Reset(response.error(), batch.reported_operations);
-    if (again) sender_wake_.WaitUntil(mu_, Clock::System().Steady() + kResendPause);
+    if (again) changed_.WaitUntil(mu_, Clock::System().Steady() + kResendPause);
     return;
   }
   ++counters_.batches;
@@ -163,29 +155,28 @@ void Delegations::Reset(const Status& why, size_t lost_in_flight) {
   queued_at_.reset();
   deferred_at_.reset();
   changed_.NotifyAll();
-  writer_wake_.NotifyOne();
+  data_writer_.FlushNow();
 }
 
 // ---- The data writer
 
 void Delegations::RunDataWriter() {
   const MutexLock lock(mu_);
-  data_writer_id_ = std::this_thread::get_id();
   OperationQueue& queue = state_.queue();
-  for (SteadyTime next_retry{}; !stop_;) {
+  while (!stop_) {
     const SteadyTime now = Clock::System().Steady();
     const bool any = queue.deferred_files() > queue.stalled_files();
     if (!any) deferred_at_.reset();
     if (any && (flush_to_ > queue.LastCut() || !deferred_at_ || now >= *deferred_at_ + kDataDelay)) {
       StoreDeferred(/*stalled=*/false);
-    } else if (queue.stalled_files() > 0 && now >= next_retry) {
+    } else if (queue.stalled_files() > 0 && now >= next_retry_) {
       StoreDeferred(/*stalled=*/true);
-      next_retry = Clock::System().Steady() + kStalledRetryInterval;
+      next_retry_ = Clock::System().Steady() + kStalledRetryInterval;
     } else if (any || queue.stalled_files() > 0) {
-      writer_wake_.WaitUntil(mu_, any ? *deferred_at_ + kDataDelay : next_retry);
+      return data_writer_.ScheduleAt(any ? *deferred_at_ + kDataDelay : next_retry_);
     } else {
       deferrals_paused_ = false;
-      writer_wake_.Wait(mu_);
+      return;
     }
   }
 }
@@ -196,6 +187,7 @@ void Delegations::StoreDeferred(bool stalled) {
   const uint64_t through = queue.last();
   const bool urgent = awaited_ > queue.taken();
   if (!stalled) deferred_at_.reset();
+  data_writer_id_ = std::this_thread::get_id();
   mu_.Unlock();
   std::vector<InodeId> failed = files;
   {
@@ -206,6 +198,7 @@ void Delegations::StoreDeferred(bool stalled) {
     if (handler) failed = handler(files, urgent);
   }
   mu_.Lock();
+  data_writer_id_ = {};
 
   std::ranges::sort(failed);
   for (const InodeId file : files) {
@@ -227,7 +220,7 @@ void Delegations::StoreDeferred(bool stalled) {
   deferrals_paused_ = queue.LastCut() < through;
   flush_to_ = std::max(flush_to_, through);
   returns_due_ = true;
-  sender_wake_.NotifyOne();
+  sender_.FlushNow();
 }
 
 }  // namespace curvefs::client

@@ -1,4 +1,4 @@
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 
 #include <gtest/gtest.h>
 
@@ -9,9 +9,9 @@
 namespace curvefs::data {
 namespace {
 
-TEST(WorkersTest, EveryPartRunsOnce) {
+TEST(ParallelLoopTest, EveryPartRunsOnce) {
   for (uint32_t threads : {0, 1, 4}) {
-    Workers workers(threads, "test");
+    ParallelLoop workers(threads);
     for (size_t n : {0, 1, 2, 100}) {
       std::vector<std::atomic<int>> runs(n);
       workers.Run(n, [&](size_t i) { ++runs[i]; });
@@ -20,14 +20,14 @@ TEST(WorkersTest, EveryPartRunsOnce) {
   }
 }
 
-TEST(WorkersTest, PartsRunAtTheSameTime) {
-  Workers workers(3, "test");
+TEST(ParallelLoopTest, PartsRunAtTheSameTime) {
+  ParallelLoop workers(3);
   std::barrier all(4);  // Would block forever if the parts ran sequentially.
   workers.Run(4, [&](size_t) { all.arrive_and_wait(); });
 }
 
-TEST(WorkersTest, BlockedJobDoesNotBlockOthers) {
-  Workers workers(1, "test");
+TEST(ParallelLoopTest, BlockedJobDoesNotBlockOthers) {
+  ParallelLoop workers(1);
   std::atomic<bool> release{false};
   std::thread stuck([&] { workers.Run(8, [&](size_t) { release.wait(false); }); });
   std::atomic<int> done{0};
@@ -38,8 +38,8 @@ TEST(WorkersTest, BlockedJobDoesNotBlockOthers) {
   stuck.join();
 }
 
-TEST(WorkersTest, ConcurrentCallersAllFinish) {
-  Workers workers(4, "test");
+TEST(ParallelLoopTest, ConcurrentCallersAllFinish) {
+  ParallelLoop workers(4);
   std::atomic<int> done{0};
   std::vector<std::thread> owners;
   for (int t = 0; t < 6; ++t) {

@@ -1,4 +1,4 @@
-#include "client/data/workers.h"
+#include "client/data/parallel_loop.h"
 
 #include <algorithm>
 
@@ -6,24 +6,8 @@
 
 namespace curvefs::data {
 
-Workers::Workers(uint32_t threads, const std::string& name) {
-  for (uint32_t i = 0; i < threads; ++i) {
-    threads_.emplace_back([this] { Main(); });
-    threads_.back().SetName((name + "-" + std::to_string(i % 1000)).c_str());
-  }
-}
-
-Workers::~Workers() {
-  {
-    MutexLock lock(mu_);
-    stop_ = true;
-  }
-  work_.NotifyAll();
-  for (auto& t : threads_) t.Join();
-}
-
 // Runs the next part of the job without the lock. Returns false if all parts have started.
-bool Workers::RunNextPart(Job& job) {
+bool ParallelLoop::RunNextPart(Job& job) {
   if (job.next == job.n) return false;
   const size_t i = job.next++;
   mu_.Unlock();
@@ -33,15 +17,14 @@ bool Workers::RunNextPart(Job& job) {
   return true;
 }
 
-void Workers::Main() {
+void ParallelLoop::Help() {
   MutexLock lock(mu_);
-  while (true) {
-    while (!stop_ && jobs_.empty()) work_.Wait(mu_);
-    if (stop_) return;
+  while (!jobs_.empty()) {
     const auto job = jobs_.front();
     // Serve the jobs in round-robin order.
     jobs_.pop_front();
     if (job->next + 1 < job->n) jobs_.push_back(job);
+    if (!jobs_.empty()) helpers_.FlushNow();
     const CancellationScope scope([&job] { return job->cancelled.load(); });
     ++busy_threads_;
     RunNextPart(*job);
@@ -49,15 +32,16 @@ void Workers::Main() {
   }
 }
 
-void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between) {
+void ParallelLoop::Run(size_t n, const std::function<void(size_t)>& part,
+                       const std::function<void()>& between) {
   if (n == 0) return;
   auto job = std::make_shared<Job>();
   job->part = &part;
   job->n = job->unfinished = n;
   RelockableMutexLock lock(mu_);
-  if (n > 1 && !threads_.empty()) {
+  if (n > 1 && max_threads_ > 0) {
     jobs_.push_back(job);
-    work_.NotifyAll();
+    helpers_.FlushNow();
   }
   while (RunNextPart(*job)) {
     lock.Unlock();
@@ -70,19 +54,19 @@ void Workers::Run(size_t n, const std::function<void(size_t)>& part, const std::
   }
 }
 
-void Workers::RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count) {
+void ParallelLoop::RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count) {
   constexpr Duration kPollInterval = std::chrono::milliseconds(10);
   const auto job = std::make_shared<Job>();
   job->part = &part;
   for (;;) {
     const size_t n = count();
     const MutexLock lock(mu_);
-    for (; job->n < n; ++job->n, ++job->unfinished) work_.NotifyOne();
+    for (; job->n < n; ++job->n, ++job->unfinished) helpers_.FlushNow();
     if (job->next < job->n && std::ranges::count(jobs_, job) == 0) jobs_.push_back(job);
     // The caller runs a part only if other loops occupy the whole pool, because it cannot add parts
     // meanwhile.
     const bool helped =
-        busy_threads_ == threads_.size() && job->unfinished == job->n - job->next && RunNextPart(*job);
+        busy_threads_ == max_threads_ && job->unfinished == job->n - job->next && RunNextPart(*job);
     if (!helped && job->unfinished > 0 &&
         !WaitUnlessCancelled(finished_, mu_, Clock::System().Steady() + kPollInterval))
       job->cancelled = true;

@@ -1,4 +1,5 @@
-// Workers is a thread pool for parallel loops. A flush uses it to have several uploads in flight.
+// ParallelLoop runs the parts of loops on a limited number of threads. A flush uses it to have several
+// uploads in flight.
 #pragma once
 
 #include <atomic>
@@ -6,20 +7,18 @@
 #include <deque>
 #include <functional>
 #include <memory>
-#include <string>
-#include <vector>
 
+#include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
-#include "common/base/thread.h"
 
 namespace curvefs::data {
 
 // Thread-safe. Its mutex is a leaf in the lock order.
-class Workers {
+class ParallelLoop {
  public:
   // If `threads` is 0, each caller runs all of its parts itself.
-  Workers(uint32_t threads, const std::string& name);
-  ~Workers();  // No call of Run may be in progress.
+  // No call of Run may be in progress when the object is destroyed.
+  explicit ParallelLoop(uint32_t threads) : max_threads_(threads), helpers_([this] { Help(); }, threads) {}
 
   // Calls part(0) to part(n - 1) concurrently, in any order, and returns when all have returned. The calling
   // thread runs parts too, so it makes progress even if the pool is busy, and it calls `between` after each
@@ -37,16 +36,15 @@ class Workers {
     size_t unfinished;  // The parts that have not returned.
     std::atomic<bool> cancelled{false};
   };
-  void Main();
+  void Help();
   bool RunNextPart(Job& job) CURVEFS_REQUIRES(mu_);
 
   Mutex mu_;  // Also guards the jobs.
-  CondVar work_;
   CondVar finished_;
   std::deque<std::shared_ptr<Job>> jobs_ CURVEFS_GUARDED_BY(mu_);  // Jobs that have parts left to start.
   size_t busy_threads_ CURVEFS_GUARDED_BY(mu_) = 0;
-  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
-  std::vector<Thread> threads_;
+  const size_t max_threads_;
+  DeferredTask helpers_;
 };
 
 }  // namespace curvefs::data
