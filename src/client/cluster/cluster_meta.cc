@@ -383,15 +383,8 @@ Result<ObjectId> ClusterMeta::AllocateObjectIds(PartitionId partition, uint32_t 
 // ---- Statistics
 
 std::string ClusterMeta::StatsText() {
-  const auto sessions = router_.OpenSessions();
-  CounterSums sums{{"meta_copysets", sessions.size()}, {"meta_partitions", router_.Partitions().size()}};
+  CounterSums sums = router_.SumCounters();
   transactions_.AddCounters(sums);
-  for (const auto& [id, session] : sessions) {
-    session->client->AddCounters(sums);
-    session->client->leases().AddCounters(sums);
-    session->meta->delegations().AddCounters(sums);
-    sums["meta_open_inodes"] += session->meta->open_inodes();
-  }
   std::string text;
   for (const auto& [name, value] : sums) text += fmt::format("{} {}\n", name, value);
   return text;

@@ -46,13 +46,18 @@ Result<std::vector<Limit>> FetchQuotas(CopysetSession& session, bool owners) {
 }  // namespace
 
 Result<MetaUsage> ClusterQuotas::UsageOf(PartitionId partition) {
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(partition));
-  RETURN_IF_ERROR(session->meta->delegations().Flush());
+  ASSIGN_OR_RETURN(const auto reader, router_.ReaderFor(partition));
   proto::GetUsageRequest request;
   request.mutable_header()->set_partition_id(partition.value);
-  ASSIGN_OR_RETURN(const proto::GetUsageResponse response,
-                   session->client->Read<proto::GetUsageResponse>(proto::MetaCall::kGetUsage, request));
-  return MetaUsage{.inodes = response.inodes(), .bytes = response.bytes()};
+  const auto read = [&] {
+    return reader->Read<proto::GetUsageResponse>(proto::MetaCall::kGetUsage, request);
+  };
+  auto response = read();
+  // Opening a session waits until a new token has reached the leader.
+  if (!response && response.error() == Code::kNotPermitted && router_.SessionFor(partition))
+    response = read();
+  if (!response) return Fail(response.error());
+  return MetaUsage{.inodes = response->inodes(), .bytes = response->bytes()};
 }
 
 // df(1) must work although a partition is lost, so it counts such a partition with its last known usage.

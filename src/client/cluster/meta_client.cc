@@ -16,6 +16,11 @@ Result<CopysetSessionPtr> MetaClient::SessionFor(InodeId inode) {
   return cluster_->router().SessionFor(inode);
 }
 
+CopysetSessionPtr MetaClient::FindSession(InodeId inode) {
+  if (cluster_ == nullptr || IsSnapshotInode(inode)) return nullptr;
+  return cluster_->router().ExistingSessionFor(PartitionOf(inode)).value_or(nullptr);
+}
+
 Status MetaClient::NoteAccess(InodeId inode, Timestamp time) {
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, SessionFor(inode));
   if (session) return session->meta->NoteAccess(inode, time);
@@ -29,7 +34,7 @@ Result<meta::Inode> MetaClient::OpenInode(InodeId inode) {
 }
 
 void MetaClient::NoteClosed(InodeId inode) {
-  if (const auto session = SessionFor(inode).value_or(nullptr)) session->meta->NoteClosed(inode);
+  if (const auto session = FindSession(inode)) session->meta->NoteClosed(inode);
 }
 
 Status MetaClient::SetLock(InodeId inode, const meta::FileLock& lock) {
@@ -51,12 +56,12 @@ Result<std::vector<ListedLock>> MetaClient::ListLocks(InodeId inode) {
 }
 
 bool MetaClient::HoldsLock(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-  const auto session = SessionFor(inode).value_or(nullptr);
+  const auto session = FindSession(inode);
   return session && session->meta->locks().Holds(inode, which);
 }
 
 bool MetaClient::HasLostLock(InodeId inode) {
-  const auto session = SessionFor(inode).value_or(nullptr);
+  const auto session = FindSession(inode);
   return session && session->meta->locks().HasLost(inode);
 }
 
@@ -68,62 +73,62 @@ Status MetaClient::CheckLocks(InodeId inode) {
 }
 
 bool MetaClient::ReleaseLocks(InodeId inode, const std::function<bool(const meta::FileLock&)>& which) {
-  const auto session = SessionFor(inode).value_or(nullptr);
+  const auto session = FindSession(inode);
   return session && session->meta->locks().Release(inode, which);
 }
 
 Duration MetaClient::AttrTtl(const meta::Inode& inode) {
   if (IsSnapshotInode(inode.id)) return IsTrashInode(inode.id) ? Duration() : kSnapshotTtl;
-  const auto session = SessionFor(inode.id).value_or(nullptr);
+  const auto session = FindSession(inode.id);
   return session ? session->meta->AttrTtl(inode) : Duration();
 }
 
 Duration MetaClient::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
   if (dir == kSnapshotsDirectory || IsTrashInode(inode)) return {};
   if (IsSnapshotInode(inode)) return kSnapshotTtl;
-  const auto session = SessionFor(dir).value_or(nullptr);
+  const auto session = FindSession(dir);
   return session ? session->meta->NameTtl(dir, name, inode) : Duration();
 }
 
 bool MetaClient::IsDelegated(InodeId inode) {
-  const auto session = SessionFor(inode).value_or(nullptr);
+  const auto session = FindSession(inode);
   return session && session->meta->delegations().Covers(inode);
 }
 
 bool MetaClient::DeferData(InodeId file, std::optional<uint64_t> version) {
   if (cluster_ == nullptr || !cluster_->MayDeferData()) return false;
-  const auto session = SessionFor(file).value_or(nullptr);
+  const auto session = FindSession(file);
   return session && session->meta->delegations().DeferData(file, version);
 }
 
 bool MetaClient::IsDataDeferred(InodeId file) {
-  const auto session = SessionFor(file).value_or(nullptr);
+  const auto session = FindSession(file);
   return session && session->meta->delegations().IsDataDeferred(file);
 }
 
 Status MetaClient::SyncPartition(PartitionId partition, bool urgent) {
   if (partition >= kFirstSnapshotPartition) return {};
   if (cluster_ == nullptr) return Sync();
-  ASSIGN_OR_RETURN(const CopysetSessionPtr session, cluster_->router().SessionFor(partition));
-  return session->meta->delegations().Sync(urgent);
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, cluster_->router().ExistingSessionFor(partition));
+  return session ? session->meta->delegations().Sync(urgent) : Status();
 }
 
 Status MetaClient::SyncOtherCopysets(PartitionId partition) {
   if (cluster_ == nullptr) return {};
-  ASSIGN_OR_RETURN(const CopysetSessionPtr own, cluster_->router().SessionFor(partition));
+  ASSIGN_OR_RETURN(const CopysetSessionPtr own, cluster_->router().ExistingSessionFor(partition));
   return cluster_->router().FlushDelegated(/*except=*/own.get());
 }
 
 void MetaClient::WatchData(InodeId file) {
-  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->WatchData(file);
+  if (const auto session = FindSession(file)) session->meta->WatchData(file);
 }
 
 void MetaClient::ConfirmWatch(InodeId file) {
-  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->ConfirmWatch(file);
+  if (const auto session = FindSession(file)) session->meta->ConfirmWatch(file);
 }
 
 void MetaClient::AwaitWatchers(InodeId file) {
-  if (const auto session = SessionFor(file).value_or(nullptr)) session->meta->AwaitWatchers();
+  if (const auto session = FindSession(file)) session->meta->AwaitWatchers();
 }
 
 void MetaClient::HandleDeferredData(DeferredDataHandler handler) {

@@ -278,6 +278,8 @@ class MetaClient : public NamespaceClient {
  private:
   // Returns null if the inode has no session.
   Result<std::shared_ptr<CopysetSession>> SessionFor(InodeId inode);
+  std::shared_ptr<CopysetSession> FindSession(
+      InodeId inode);  // Also null if the mount holds nothing in the copyset.
 
   ClusterMeta* const cluster_;
 };

@@ -35,6 +35,7 @@ void PartitionRouter::Stop() {
     session->meta->delegations().Stop();
     session->client->Stop();
   }
+  for (auto& [id, reader] : readers_) reader->Stop();
 }
 
 Status PartitionRouter::FlushDelegated(const CopysetSession* except) {
@@ -46,12 +47,13 @@ Status PartitionRouter::FlushDelegated(const CopysetSession* except) {
 }
 
 void PartitionRouter::Close() {
+  stopped_ = true;
+  closer_.Stop();
   std::map<uint64_t, CopysetSessionPtr> sessions;
   {
     MutexLock lock(mu_);
     sessions.swap(sessions_);
   }
-  stopped_ = true;
   for (auto& [id, session] : sessions) session->meta.reset();
 }
 
@@ -136,25 +138,97 @@ Result<CopysetSessionPtr> PartitionRouter::SessionFor(PartitionId partition) {
 CopysetSessionPtr PartitionRouter::FindSession(uint64_t copyset) {
   MutexLock lock(mu_);
   const auto found = sessions_.find(copyset);
-  return found == sessions_.end() ? nullptr : found->second;
+  if (found == sessions_.end()) return nullptr;
+  found->second->used_in_period = period_;
+  return found->second;
 }
 
-Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wait) {
-  AboutToBlock();
-  CopysetClientOptions options = options_.client;
-  DelegationOptions delegations = options_.delegations;
-  bool first = false;
+Result<CopysetSessionPtr> PartitionRouter::ExistingSessionFor(PartitionId partition) {
+  ASSIGN_OR_RETURN(const uint64_t copyset, CopysetOf(partition));
   {
     MutexLock lock(mu_);
-    options.servers = routes_.copysets[copyset];
-    first = sessions_.empty();
-    // Each copyset gets an equal share, of which half is for its lease cache.
-    delegations.memory_bytes /= 2 * routes_.copysets.size();
+    if (const auto found = sessions_.find(copyset); found != sessions_.end()) return found->second;
+    if (!HasPredecessor(copyset)) return nullptr;
   }
-  delegations.timeout = options.timeout;
-  options.max_cached_entries = delegations.memory_bytes / LeaseCache::kBytesPerEntry;
+  return OpenSession(copyset);
+}
+
+Result<std::shared_ptr<CopysetClient>> PartitionRouter::ReaderFor(PartitionId partition) {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, ExistingSessionFor(partition));
+  if (session) {
+    RETURN_IF_ERROR(session->meta->delegations().Flush());
+    return session->client;
+  }
+  ASSIGN_OR_RETURN(const uint64_t copyset, CopysetOf(partition));
+  if (MutexLock lock(mu_); readers_.contains(copyset)) return readers_[copyset];
+  ASSIGN_OR_RETURN(const std::shared_ptr reader, CopysetClient::WithoutSession(ClientOptionsFor(copyset)));
+  MutexLock lock(mu_);
+  if (stopped_) reader->Stop();
+  return readers_.try_emplace(copyset, reader).first->second;
+}
+
+// No thread can obtain the session while `mu_` is held, so one that is unused and holds nothing stays so.
+bool PartitionRouter::IsIdle(const CopysetSessionPtr& session) {
+  constexpr size_t kCheapToFetchEntries = 1'000;
+  constexpr uint64_t kPeriodsWithLargeCache = 60;
+  // A session that fails to close would prolong the grace period of the next leader, so the current one must
+  // be responding.
+  constexpr Duration kMaxSilence = std::chrono::seconds(3);
+  CopysetClient& client = *session->client;
+  const uint64_t periods = client.leases().entries() > kCheapToFetchEntries ? kPeriodsWithLargeCache : 1;
+  return period_ - session->used_in_period > periods && session.use_count() == 1 &&
+         session->client.use_count() == 1 && session->meta->HoldsNothing() &&
+         Clock::System().Steady() - client.session_state().confirmed_at < kMaxSilence;
+}
+
+void PartitionRouter::CloseIdleSessions() {
+  std::vector<uint64_t> copysets;
+  std::vector<std::shared_ptr<CopysetClient>> unused;  // Destroyed without the lock.
+  const Result<uint64_t> root = CopysetOf(PartitionId(0));
+  {
+    MutexLock lock(mu_);
+    ++period_;
+    for (const auto& [copyset, session] : sessions_) {
+      if (root != copyset) copysets.push_back(copyset);
+    }
+    for (auto& [copyset, reader] : readers_) {
+      if (reader.use_count() == 1) unused.push_back(std::move(reader));
+    }
+    std::erase_if(readers_, [](const auto& entry) { return entry.second == nullptr; });
+  }
+  for (const uint64_t copyset : copysets) {
+    Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
+    if (stopped_ || !open_mu.TryLock()) continue;
+    const AdoptedLock open_lock(open_mu);
+    CopysetSessionPtr session;  // Its destructor closes it, after `mu_` has been released.
+    MutexLock lock(mu_);
+    if (!IsIdle(sessions_.at(copyset))) continue;
+    LogDebug("closing an idle metaserver session", {{"copyset", copyset}});
+    session = std::move(sessions_.extract(copyset).mapped());
+    closed_.insert(copyset);
+    session->client->Stop();
+    session->client->leases().Watch({});  // The kernel's attributes from the other copysets stay valid.
+    session->client->leases().Clear();
+    session->meta->AddCounters(closed_counters_);
+  }
+  closer_.Schedule();
+}
+
+CounterSums PartitionRouter::SumCounters() {
+  RelockableMutexLock lock(mu_);
+  const auto sessions = sessions_;
+  CounterSums sums = closed_counters_;
+  sums["meta_copysets"] = sessions.size();
+  sums["meta_partitions"] = routes_.partitions.size();
+  lock.Unlock();
+  for (const auto& [copyset, session] : sessions) session->meta->AddCounters(sums);
+  return sums;
+}
+
+CopysetClientOptions PartitionRouter::ClientOptionsFor(uint64_t copyset) {
+  CopysetClientOptions options = options_.client;
   options.copyset = copyset;
-  if (!first) options.open_timeout = kOpenAttemptTimeout;
+  options.connections = connections_;
   if (options_.find) {
     options.find_servers = [this, copyset]() -> Result<std::vector<net::Address>> {
       (void)RefreshRoutes();
@@ -163,6 +237,18 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
       return routes_.copysets[copyset];
     };
   }
+  MutexLock lock(mu_);
+  options.servers = routes_.copysets[copyset];
+  return options;
+}
+
+Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wait) {
+  AboutToBlock();
+  CopysetClientOptions options = ClientOptionsFor(copyset);
+  DelegationOptions delegations = options_.delegations;
+  delegations.timeout = options.timeout;
+  const bool first = OpenSessions().empty();
+  if (!first) options.open_timeout = kOpenAttemptTimeout;
   const SteadyTime begin = Clock::System().Steady();
   for (;; SleepFor(kRouteRetryDelay)) {
     Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
@@ -183,7 +269,9 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
       MutexLock lock(mu_);
       if (watcher_.changed) session->client->leases().Watch(watcher_);
       session->meta->delegations().SetDataHandler(data_handler_);
+      session->used_in_period = period_;
       sessions_[copyset] = session;
+      if (options_.idle_period > Duration()) closer_.Schedule();
       return session;
     }
     const SteadyTime now = Clock::System().Steady();
@@ -206,11 +294,12 @@ Status PartitionRouter::TakeOverSession(uint64_t copyset, CopysetSession& sessio
   const auto report = [&] {
     if (options_.client.on_session) options_.client.on_session(copyset, session.client->session());
   };
-  const auto previous = predecessor.sessions.find(copyset);
-  if (previous == predecessor.sessions.end()) {
+  if (RelockableMutexLock lock(mu_); !HasPredecessor(copyset)) {
+    lock.Unlock();
     report();
     return {};
   }
+  const auto previous = predecessor.sessions.find(copyset);
   std::set<PartitionId> partitions;
   for (const Routes::Partition& p : Partitions()) {
     if (p.copyset == copyset) partitions.insert(p.id);
@@ -229,7 +318,7 @@ Status PartitionRouter::TakeOverSession(uint64_t copyset, CopysetSession& sessio
   close.mutable_header()->set_token(predecessor.token);
   const auto closed = session.client->CallInGivenSession<proto::CloseSessionResponse>(
       previous->second, proto::MetaCall::kCloseSession, close);
-  if (!closed) {
+  if (!closed && closed.error() != Code::kFenced) {
     LogWarning("failed to end the session of the previous mount process; it will expire",
                {{"copyset", copyset}, {"session", previous->second}, {"error", closed.error()}});
   }

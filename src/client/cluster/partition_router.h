@@ -1,6 +1,6 @@
 // PartitionRouter maps the partitions of a file system to their copysets, and holds one session with each
-// copyset. It opens a session on first use, and refreshes its routing table from the MDS when a partition or
-// the replicas of a copyset cannot be found. Thread-safe.
+// copyset. It opens a session on first use, closes it when it is idle, and refreshes its routing table from
+// the MDS when a partition or the replicas of a copyset cannot be found. Thread-safe.
 #pragma once
 
 #include <array>
@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <vector>
 
 #include "client/cluster/directory_placer.h"
@@ -18,6 +19,7 @@
 #include "client/cluster/rpc/copyset_client.h"
 #include "client/cluster/rpc/remote_meta.h"
 #include "common/base/clock.h"
+#include "common/base/deferred_task.h"
 #include "common/base/ids.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
@@ -28,15 +30,19 @@ namespace curvefs::client {
 struct CopysetSession {
   std::shared_ptr<CopysetClient> client;
   std::unique_ptr<RemoteMeta> meta;  // Uses `client`.
+  uint64_t used_in_period = 0;       // Guarded by the router's mutex.
 };
 using CopysetSessionPtr = std::shared_ptr<CopysetSession>;
 
 struct RouterOptions {
-  // The template for each copyset's client. The router sets `servers`, `copyset` and
+  // The template for each copyset's client. The router sets `servers`, `copyset`, `connections` and
   // `find_servers`, and calls `on_session` for the first session with each copyset as well.
   CopysetClientOptions client;
-  // Its `memory_bytes` is the limit for all cached metadata and queued operations. The router divides it.
-  DelegationOptions delegations{.memory_bytes = 256 << 20};
+  DelegationOptions delegations;
+  // A session that holds nothing closes after it has been unused for one to two of these periods, except that
+  // of partition 0. It must be longer than a lease. Zero disables this, for callers that tie state of their
+  // own to sessions.
+  Duration idle_period{};
   Routes routes;  // The initial routing table.
   // Fetches the current routing table, and may block for several seconds. kNotFound means that the file
   // system was deleted. If null, the table never changes.
@@ -56,6 +62,11 @@ class PartitionRouter {
   // CopysetClient::Open().
   Result<CopysetSessionPtr> SessionFor(PartitionId partition);
   Result<CopysetSessionPtr> SessionFor(InodeId inode) { return SessionFor(PartitionOf(inode)); }
+  // Like SessionFor, but returns null instead of opening a session that would hold nothing.
+  Result<CopysetSessionPtr> ExistingSessionFor(PartitionId partition);
+  // Returns a client for CopysetClient::Read that sees this mount's earlier operations. It opens no session
+  // for that, and keeps none from closing.
+  Result<std::shared_ptr<CopysetClient>> ReaderFor(PartitionId partition);
   // Returns the sessions that are open now, by copyset id.
   std::map<uint64_t, CopysetSessionPtr> OpenSessions();
   // Opens a session with every copyset, and returns the clients of those that are reachable.
@@ -83,10 +94,13 @@ class PartitionRouter {
   // Waits until the delegated operations of all sessions but `except` are committed; see Delegations::Flush.
   Status FlushDelegated(const CopysetSession* except = nullptr);
 
+  const std::shared_ptr<MetadataBudget>& budget() const { return options_.client.budget; }
+  CounterSums SumCounters();  // Includes those of closed sessions.
+
   // Fails the calls that are waiting, limits later calls to one attempt, and opens no more sessions.
   void Stop();
   bool stopped() const { return stopped_; }
-  // Ends all sessions and joins their threads. Call it before destruction, while everything that the
+  // Ends all sessions and their background tasks. Call it before destruction, while everything that the
   // callbacks in the options use still exists.
   void Close();
 
@@ -95,8 +109,15 @@ class PartitionRouter {
   CopysetSessionPtr FindSession(uint64_t copyset);  // Returns null if it is not open.
   Result<CopysetSessionPtr> OpenSession(uint64_t copyset, bool wait = true);
   Status TakeOverSession(uint64_t copyset, CopysetSession& session);
+  CopysetClientOptions ClientOptionsFor(uint64_t copyset);
+  bool HasPredecessor(uint64_t copyset) CURVEFS_REQUIRES(mu_) {
+    return options_.predecessor.sessions.contains(copyset) && !closed_.contains(copyset);
+  }
+  bool IsIdle(const CopysetSessionPtr& session) CURVEFS_REQUIRES(mu_);
+  void CloseIdleSessions();
 
   const RouterOptions options_;
+  const std::shared_ptr<MetaserverConnections> connections_ = std::make_shared<MetaserverConnections>();
   const SteadyTime created_at_ = Clock::System().Steady();
   std::atomic<bool> stopped_{false};
   std::atomic<uint64_t> placements_{0};
@@ -105,7 +126,8 @@ class PartitionRouter {
   LossWatcher loss_watcher_ CURVEFS_GUARDED_BY(loss_mu_);
 
   Mutex refresh_mu_;  // Held during a call to the MDS. Acquired before `mu_`.
-  // Sharded by copyset. Held during one attempt to open a session. Acquired before `mu_`.
+  // Sharded by copyset. Held during one attempt to open a session, and while one closes. Acquired before
+  // `mu_`.
   std::array<Mutex, 64> open_mu_;
   Mutex mu_;  // Acquired before the mutex of a LeaseCache.
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
@@ -115,6 +137,12 @@ class PartitionRouter {
   bool fs_deleted_ CURVEFS_GUARDED_BY(mu_) = false;  // According to the last refresh.
   DirectoryPlacer placer_ CURVEFS_GUARDED_BY(mu_);
   std::map<uint64_t, CopysetSessionPtr> sessions_ CURVEFS_GUARDED_BY(mu_);
+  std::map<uint64_t, std::shared_ptr<CopysetClient>> readers_
+      CURVEFS_GUARDED_BY(mu_);                         // They have no session.
+  uint64_t period_ CURVEFS_GUARDED_BY(mu_) = 0;        // Counts the runs of `closer_`.
+  std::set<uint64_t> closed_ CURVEFS_GUARDED_BY(mu_);  // The copysets whose session has ever been closed.
+  CounterSums closed_counters_ CURVEFS_GUARDED_BY(mu_);
+  DeferredTask closer_{options_.idle_period, [this] { CloseIdleSessions(); }};
 };
 
 }  // namespace curvefs::client

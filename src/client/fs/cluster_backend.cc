@@ -131,8 +131,10 @@ class ClusterBackend final : public Backend {
     to.client.token = options.cluster.token;
     to.client.timeout = options.cluster.timeout;
     to.client.recall_timeout = std::max(to.client.recall_timeout, options.objects.s3_timeout);
-    to.delegations = {.enabled = options.cluster.delegations && !read_only_,
-                      .memory_bytes = options.cluster.metadata_cache_bytes};
+    to.delegations.enabled = options.cluster.delegations && !read_only_;
+    to.client.budget = std::make_shared<client::MetadataBudget>(options.cluster.metadata_cache_bytes);
+    // The reserved space of a volume belongs to a session.
+    if (opened.volume == nullptr) to.idle_period = options.cluster.idle_session_period;
     to.client.on_session = options.on_session;
     if (options.restart) to.predecessor = options.restart->predecessor;
     to.client.predecessor_token = to.predecessor.token;

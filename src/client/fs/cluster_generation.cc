@@ -44,9 +44,12 @@ class ReplicaPoll {
     proto::GetCopysetStatusRequest request;
     request.mutable_header()->set_copyset_id(copyset);
     request.mutable_header()->set_fs_id(fs.value);
+    const auto loop = net::NewClientLoop();
     for (const net::Address& address : servers) {
       options.dialer.address = address;
-      auto* client = clients_.emplace_back(std::make_unique<net::BlockingClient>(options)).get();
+      auto* client =
+          clients_.emplace_back(std::make_unique<net::BlockingClient>(options, net::Client::Events(), loop))
+              .get();
       client->Start(static_cast<net::FrameType>(client::AdminCall::kStatus), request.SerializeAsString(),
                     kAttemptTimeout, [this, address, client](Result<std::string> bytes) {
                       Record(address, client, Decode<proto::GetCopysetStatusResponse>(bytes));

@@ -69,7 +69,8 @@ struct FileSystemOptions {
     // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
     bool delegations = true;
     uint64_t metadata_cache_bytes = 256 << 20;  // The limit for cached metadata and queued operations.
-    std::string cache_group;                    // Empty for none.
+    Duration idle_session_period = std::chrono::seconds(10);  // See RouterOptions::idle_period.
+    std::string cache_group;                                  // Empty for none.
     std::string cache_listen;  // As the mount option: HOST:PORT, "none", or empty for the default.
   };
 

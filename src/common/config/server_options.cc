@@ -129,7 +129,7 @@ std::vector<row::Group> MetaserverGroups() {
            Time("scrub-interval", &C::scrub_interval, 1'000, 2'592'000'000,
                 "Time between scrubs, which verify that the replicas of a copyset have the same state."),
            Count("client-rate", &C::client_rate, 0, 1'000'000'000,
-                 "Maximum requests per second from one mount to each event loop; 0 means no limit. Further "
+                 "Maximum requests per second from one mount to this metaserver; 0 means no limit. Further "
                  "requests are delayed, not rejected, so that one mount cannot starve the others. A mount "
                  "never has more than 1,024 requests in flight."),
            Count("checkpoint-entries", &C::checkpoint_entries, 100, uint64_t{1} << 40,

@@ -29,7 +29,9 @@ struct AsioLoop::Core {
   Mutex mu;  // A leaf lock.
   std::vector<std::pair<SteadyTime, Task>> posted CURVEFS_GUARDED_BY(mu);
   std::vector<std::pair<SteadyTime, Task>> delayed CURVEFS_GUARDED_BY(mu);
-  bool sleeping CURVEFS_GUARDED_BY(mu) = false;  // Posting a task must wake the loop.
+  bool sleeping CURVEFS_GUARDED_BY(mu) = false;    // Posting a task must wake the loop.
+  bool unattended CURVEFS_GUARDED_BY(mu) = false;  // Posting a task must call `wake_standby`.
+  std::function<void()> wake_standby;              // See blocking_client.cc. It runs under `mu`.
   bool stop CURVEFS_GUARDED_BY(mu) = false;
   bool destroyed CURVEFS_GUARDED_BY(mu) = false;  // New tasks are dropped.
 

@@ -13,9 +13,11 @@ constexpr Duration kLongestSleep = std::chrono::seconds(60);
 // The number of socket handlers per round, limited so that tasks and timers do not starve.
 constexpr int kMaxHandlersPerRound = 256;
 
-void Poll(asio::io_context& io) {
-  for (int i = 0; i < kMaxHandlersPerRound && io.poll_one() > 0; ++i) {
-  }
+// Returns true if it has run a handler.
+bool Poll(asio::io_context& io) {
+  int handlers = 0;
+  while (handlers < kMaxHandlersPerRound && io.poll_one() > 0) ++handlers;
+  return handlers > 0;
 }
 
 }  // namespace
@@ -38,6 +40,7 @@ void AsioLoop::Core::After(SteadyTime due, bool later, Task task) {
     MutexLock lock(mu);
     if (destroyed) return;
     (later ? delayed : posted).emplace_back(due, std::move(task));
+    if (std::exchange(unattended, false)) wake_standby();
     wake = std::exchange(sleeping, false);
   }
   if (wake) Wake();
@@ -170,6 +173,18 @@ bool AsioLoop::RunUntil(const std::function<bool()>& done, Duration limit) {
   }
   core_->runner = std::thread::id();
   return holds;
+}
+
+bool AsioLoop::RunReady() {
+  constexpr int kMaxRounds = 4;
+  CURVEFS_CHECK(core_->runner.exchange(std::this_thread::get_id()) == std::thread::id());
+  bool drained = false;
+  for (int round = 0; round < kMaxRounds && !drained; ++round) {
+    core_->RunRound();
+    drained = !Poll(core_->io);
+  }
+  core_->runner = std::thread::id();
+  return drained;
 }
 
 bool AsioLoop::InLoop() const {

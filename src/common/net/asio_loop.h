@@ -40,6 +40,8 @@ class AsioLoop final : public Loop {
   // Runs the loop on this thread until done() returns true or `limit` has passed, and returns the last result
   // of done(). The condition is checked after every round and after every handler that wakes the loop.
   bool RunUntil(const std::function<bool()>& done, Duration limit);
+  // Runs a few rounds on this thread without sleeping. Returns true if no handler of a socket is left to run.
+  bool RunReady();
 
   // Returns true if the calling thread is running the loop.
   bool InLoop() const;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <asio/local/stream_protocol.hpp>
 #include <random>
+#include <thread>
 #include <utility>
 
 #include "common/base/format.h"
@@ -21,7 +22,6 @@ struct Dialer::Rep : std::enable_shared_from_this<Dialer::Rep> {
         core(l.core()),
         options(std::move(o)),
         events(std::move(e)),
-        resolver(core->io),
         socket(core->io),
         random(std::random_device()()) {
     if (options.tls_name.empty()) options.tls_name = options.address.host;
@@ -31,16 +31,16 @@ struct Dialer::Rep : std::enable_shared_from_this<Dialer::Rep> {
   std::shared_ptr<AsioLoop::Core> core;
   DialerOptions options;
   Events events;
-  tcp::resolver resolver;
   tcp::socket socket;
   std::minstd_rand random;
   ConnectionPtr handshaking;
   Duration pause{};
   uint64_t attempt = 0;  // Advances with each attempt and backoff, so that stale callbacks can be ignored.
-  bool dialing = false, closed = false;
+  bool dialing = false, resolving = false, closed = false;
   SteadyTime last_dial{};
 
   void Dial();
+  void Resolve();
   void Connect(uint64_t number, std::vector<tcp::endpoint> endpoints, size_t next);
   void StartHandshake(uint64_t number);
   void OnAttemptFailed(uint64_t number, const Status& why);
@@ -71,18 +71,33 @@ void Dialer::Rep::Dial() {
   }
   auto ip = asio::ip::make_address(options.address.host, error);
   if (!error) return Connect(number, {tcp::endpoint(ip, options.address.port)}, 0);
-  resolver.async_resolve(
-      options.address.host, std::to_string(options.address.port),
-      [rep = shared_from_this(), number](const asio::error_code& failure, tcp::resolver::results_type found) {
-        if (rep->IsStale(number)) return;
-        if (failure) {
-          return rep->OnAttemptFailed(
-              number, FromAsio(failure, fmt::format("cannot resolve host '{}'", rep->options.address.host)));
-        }
-        std::vector<tcp::endpoint> endpoints;
-        for (const auto& entry : found) endpoints.push_back(entry.endpoint());
-        rep->Connect(number, std::move(endpoints), 0);
-      });
+  if (!std::exchange(resolving, true)) Resolve();
+}
+
+// A lookup cannot be interrupted, so it has a detached thread, and serves whichever attempt is current when
+// it returns. asio would run the lookups for all servers on one thread, where a slow one delays the others.
+void Dialer::Rep::Resolve() {
+  const auto look_up = [weak = weak_from_this(), target = core, address = options.address] {
+    asio::io_context io;
+    asio::error_code failure;
+    const auto found = tcp::resolver(io).resolve(address.host, std::to_string(address.port), failure);
+    target->After({}, /*later=*/false, [weak, failure, found] {
+      const auto rep = weak.lock();
+      if (!rep) return;
+      rep->resolving = false;
+      if (rep->closed || !rep->dialing) return;
+      if (!failure) return rep->Connect(rep->attempt, {found.begin(), found.end()}, 0);
+      rep->OnAttemptFailed(rep->attempt, FromAsio(failure, fmt::format("cannot resolve host '{}'",
+                                                                       rep->options.address.host)));
+    });
+  };
+  try {
+    std::thread(look_up).detach();
+  } catch (const std::system_error& error) {
+    resolving = false;
+    OnAttemptFailed(attempt,
+                    FromAsio(error.code(), "cannot start a thread to resolve " + options.address.host));
+  }
 }
 
 void Dialer::Rep::Connect(uint64_t number, std::vector<tcp::endpoint> endpoints, size_t next) {
@@ -124,7 +139,6 @@ void Dialer::Rep::OnAttemptFailed(uint64_t number, const Status& why) {
   ++attempt;
   asio::error_code ignored;
   socket.close(ignored);
-  resolver.cancel();
   dialing = false;
   ScheduleRetry();
   if (auto failed = events.failed) failed(why);
@@ -150,7 +164,6 @@ void Dialer::Rep::Close() {
   events = {};
   asio::error_code ignored;
   socket.close(ignored);
-  resolver.cancel();
   if (auto connection = std::exchange(handshaking, nullptr)) connection->Abandon();
 }
 

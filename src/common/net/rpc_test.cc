@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <future>
 #include <thread>
 #include <vector>
 
@@ -307,6 +308,31 @@ TEST(Blocking, SupportsConcurrentCallers) {
   }
   for (auto& thread : threads) thread.join();
   EXPECT_EQ(good, 800);
+}
+
+TEST(Blocking, ClientsComeAndGoWhileAnotherCallDrivesTheirLoop) {
+  ThreadedFixture t;
+  const auto loop = NewClientLoop();
+  BlockingClient slow(t.fixture.Options(), {}, loop);
+  std::atomic<bool> stop = false;
+  const std::jthread driver([&] {
+    while (!stop) EXPECT_FALSE(slow.Call(kHold, "", 20ms));
+  });
+  for (int i = 0; i < 50; ++i)
+    EXPECT_EQ(BlockingClient(t.fixture.Options(), {}, loop).Call(kEcho, "x", kLong), "x");
+  stop = true;
+}
+
+TEST(Blocking, ResolvesNamesAndRunsTimersWithoutCaller) {
+  ThreadedFixture t;
+  ClientOptions options = t.fixture.Options();
+  options.dialer.address.host = "localhost";
+  std::promise<Result<std::string>> echoed, held;
+  BlockingClient client(options);
+  client.Start(kEcho, "x", kLong, [&](auto result) { echoed.set_value(result); });
+  EXPECT_EQ(echoed.get_future().get(), "x");
+  client.Start(kHold, "", 20ms, [&](auto result) { held.set_value(result); });
+  EXPECT_EQ(held.get_future().get().error(), Code::kTimedOut);
 }
 
 TEST(Blocking, HandlesDeadlinesAndPushesWhileIdle) {

@@ -28,6 +28,7 @@ struct Descriptor : std::enable_shared_from_this<Descriptor> {
     if (!epoll || std::exchange(signaled, true)) return;
     epoll->ready.push_back(shared_from_this());
     Notify(epoll.get());
+    epoll->Signal();
   }
   void Fail(int reason) {
     error = reason;
@@ -47,7 +48,7 @@ struct Descriptor : std::enable_shared_from_this<Descriptor> {
   Process* process = nullptr;
   DescriptorPtr epoll;
   epoll_data_t epoll_data{};
-  bool signaled = false;
+  bool signaled = false, is_epoll = false, one_shot = false;
   int polls = 0;  // Consecutive calls of epoll_wait without a timeout.
   std::deque<DescriptorPtr>
       ready;  // The signaled descriptors of an epoll instance, or the backlog of a listener.
@@ -160,7 +161,10 @@ SIM_REPLACE(int, close, int fd) {
 // ---- epoll
 
 SIM_REPLACE(int, epoll_create1, int) {
-  return Install();
+  const IgnoreRaces ignore;
+  const int fd = Install();
+  descriptors.at(fd)->is_epoll = true;
+  return fd;
 }
 
 SIM_REPLACE(int, epoll_ctl, int epoll, int operation, int fd, epoll_event* event) {
@@ -169,9 +173,10 @@ SIM_REPLACE(int, epoll_ctl, int epoll, int operation, int fd, epoll_event* event
   const DescriptorPtr& instance = descriptors.at(epoll);
   HappensBefore(instance.get());
   if (std::exchange(descriptor.signaled, false)) std::erase(instance->ready, descriptors.at(fd));
-  descriptor.epoll = operation == EPOLL_CTL_DEL ? nullptr : instance;
+  descriptor.epoll = operation == EPOLL_CTL_DEL || event->events == 0 ? nullptr : instance;
   descriptor.epoll_data = event->data;
-  descriptor.Signal();
+  descriptor.one_shot = (event->events & EPOLLONESHOT) != 0;
+  if (!descriptor.is_epoll || !descriptor.ready.empty()) descriptor.Signal();
   return 0;
 }
 
@@ -188,6 +193,7 @@ SIM_REPLACE(int, epoll_wait, int fd, epoll_event* events, int capacity, int time
   for (; count < capacity && !epoll->ready.empty(); epoll->ready.pop_front()) {
     Descriptor& next = *epoll->ready.front();
     next.signaled = false;
+    if (next.one_shot) next.epoll = nullptr;
     if (!next.closed) events[count++] = {EPOLLIN | EPOLLOUT, next.epoll_data};
   }
   return count;

@@ -125,6 +125,7 @@ fs::FileSystemOptions Mount::ChooseOptions() const {
                        .version = CURVEFS_VERSION,
                        .delegations = !s.Enables(machine.name + ".sync_metadata", 8)};
     options.cluster.metadata_cache_bytes = s.Choose("metadata_cache_bytes", {64 << 10, 256 << 20, 256 << 20});
+    options.cluster.idle_session_period = s.Choose("idle_session_ms", {700, 700, 10'000}) * 1ms;
     options.cluster.timeout = metadata_timeout;
     options.vfs.sync_interval = 250ms;
     if (s.cache_group()) {

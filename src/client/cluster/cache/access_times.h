@@ -34,6 +34,7 @@ class AccessTimes {
   void Flush() { Send(Duration()); }
   // Like Flush(), with a short timeout, and stops the background task. Used at unmount.
   void Finish();
+  bool IsEmpty() const { return !any_; }  // No update is pending or in flight.
 
  private:
   using Times = std::unordered_map<InodeId, Timestamp>;

@@ -88,7 +88,7 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
   for (const auto& [inode, extents] : facts.extents) {
     if (SlotOf(inode_slots_, inode) <= ticket.sequence && !busy(inode)) PutExtents(inode, extents);
   }
-  EvictIfFull();
+  ChargeBudget();
 }
 
 void LeaseCache::PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) {
@@ -339,7 +339,7 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
     }
     PutName(&directory, changed.name(), {.inode = InodeId(changed.inode_id()), .remote = false});
   }
-  EvictIfFull();
+  ChargeBudget();
 }
 
 void LeaseCache::OnDisconnect(size_t server) {
@@ -359,22 +359,24 @@ void LeaseCache::Clear() {
 }
 
 void LeaseCache::DropEntries() {
-  inodes_.clear();
-  directories_.clear();
-  extents_.clear();
+  // Unlike clear(), this frees the buckets.
+  inodes_ = decltype(inodes_)();
+  directories_ = decltype(directories_)();
+  extents_ = decltype(extents_)();
   names_ = records_ = 0;
 }
 
 void LeaseCache::DropLease() {
   DropEntries();
+  ChargeBudget();
   epoch_ = 0;
   until_ = {};
   floor_ = ++sequence_;
   NotifyWatcher({});
 }
 
-void LeaseCache::EvictIfFull() {
-  if (inodes_.size() + names_ + directories_.size() + records_ > max_entries_) DropEntries();
+void LeaseCache::ChargeBudget() {
+  account_.SetBytes((inodes_.size() + names_ + directories_.size() + records_) * kBytesPerEntry);
 }
 
 void LeaseCache::Pause() {
@@ -387,15 +389,21 @@ void LeaseCache::Resume() {
   MutexLock lock(mu_);
   --paused_;
   DropEntries();
+  ChargeBudget();
   floor_ = ++sequence_;
 }
 
+size_t LeaseCache::entries() const {
+  MutexLock lock(mu_);
+  return inodes_.size() + names_ + records_;
+}
+
 void LeaseCache::AddCounters(CounterSums& sums) const {
+  sums["meta_lease_entries"] += entries();
   MutexLock lock(mu_);
   sums["meta_lease_hits"] += counters_.hits;
   sums["meta_lease_misses"] += counters_.misses;
   sums["meta_lease_recalls"] += counters_.recalls;
-  sums["meta_lease_entries"] += inodes_.size() + names_ + records_;
 }
 
 // ---- MutationGuard

@@ -9,7 +9,6 @@
 // Thread-safe. Does no I/O.
 #pragma once
 
-#include <array>
 #include <cstdint>
 #include <initializer_list>
 #include <map>
@@ -21,6 +20,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/cluster/cache/metadata_budget.h"
 #include "client/cluster/meta_client.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
@@ -34,13 +34,12 @@ class LeaseCache {
  public:
   // The memory that one inode, dentry or extent record takes, approximately.
   static constexpr size_t kBytesPerEntry = 256;
-  static constexpr size_t kDefaultMaxEntries = 200'000;
   // How late the size and times of a LeaseRecall.shared_directory may be.
   static constexpr Duration kMaxSharedDirectoryLag = std::chrono::milliseconds(100);
 
-  // With more than `max_entries` inodes, dentries and records in total, the cache is emptied.
-  explicit LeaseCache(const Clock& clock = Clock::System(), size_t max_entries = kDefaultMaxEntries)
-      : clock_(clock), max_entries_(max_entries) {}
+  explicit LeaseCache(const Clock& clock = Clock::System(),
+                      std::shared_ptr<MetadataBudget> budget = std::make_shared<MetadataBudget>())
+      : clock_(clock), account_(std::move(budget), mu_, [this]() CURVEFS_REQUIRES(mu_) { DropEntries(); }) {}
 
   // Orders a request relative to invalidations. Obtain it with Begin() before the first attempt.
   struct Ticket {
@@ -163,6 +162,7 @@ class LeaseCache {
   void Pause();
   void Resume();
 
+  size_t entries() const;  // The number of inodes, dentries and extent records.
   void AddCounters(CounterSums& sums) const;
 
  private:
@@ -175,8 +175,9 @@ class LeaseCache {
     std::unordered_map<std::string, Found, Hash, std::equal_to<>> names;
     std::vector<std::shared_ptr<const Page>> pages;
   };
-  using Slots = std::array<uint64_t, 2048>;  // One value for each hash of an inode id.
+  using Slots = std::vector<uint64_t>;  // One value for each hash of an inode id.
   static uint64_t& SlotOf(Slots& slots, InodeId inode) {
+    if (slots.empty()) slots.resize(2048);
     return slots[inode.value * 0x9E3779B97F4A7C15U >> 53];
   }
   void NotifyWatcher(const std::vector<InodeId>& changed) CURVEFS_REQUIRES(mu_);
@@ -192,10 +193,9 @@ class LeaseCache {
   void PutPage(Directory* directory, const std::shared_ptr<const Page>& page) CURVEFS_REQUIRES(mu_);
   void PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) CURVEFS_REQUIRES(mu_);
   void DropName(InodeId dir, const std::string& name) CURVEFS_REQUIRES(mu_);
-  void EvictIfFull() CURVEFS_REQUIRES(mu_);
+  void ChargeBudget() CURVEFS_REQUIRES(mu_);
 
   const Clock& clock_;
-  const size_t max_entries_;
   // The watcher runs under this mutex, so that no thread sees new state before the kernel's copy is
   // invalidated. Only the watcher's own mutexes are acquired under it.
   mutable Mutex mu_;
@@ -230,6 +230,7 @@ class LeaseCache {
   struct {
     uint64_t hits = 0, misses = 0, recalls = 0;  // `recalls` includes the updates from the leader.
   } counters_ CURVEFS_GUARDED_BY(mu_);
+  MetadataBudget::Account account_;
 };
 
 }  // namespace curvefs::client

@@ -29,6 +29,8 @@ void Delegations::RunSender() {
   OperationQueue& queue = state_.queue();
   while (!stop_) {
     if (session_ended_) Reset({Code::kFenced, "the metaserver has ended the session"}, 0);
+    if (const bool holds = !state_.delegations().empty(); std::exchange(in_budget_, holds) != holds)
+      copyset_.budget().CountDelegatingCopyset(holds ? 1 : -1);
     const SteadyTime now = Clock::System().Steady();
     if (now >= next_idle_check_) {
       ReturnUnneeded(now);
@@ -58,8 +60,8 @@ void Delegations::ReturnUnneeded(SteadyTime now) {
     returns_due_ |= delegation.phase == Phase::kDraining;
   }
   std::ranges::sort(held);
-  const bool too_many =
-      held.size() > kHeldBeforeEviction || state_.records().bytes() > options_.memory_bytes / 2;
+  const bool too_many = held.size() > kHeldBeforeEviction ||
+                        state_.records().bytes() > copyset_.budget().DelegationShareBytes() / 2;
   const size_t evicted = too_many ? (held.size() + 1) / 2 : 0;
   // Returning them in bulk costs fewer commits.
   const bool any_idle = !held.empty() && now - held.front().first >= kDelegationIdle;

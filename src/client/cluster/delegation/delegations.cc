@@ -172,7 +172,7 @@ Status Delegations::Revalidate() {
 // ---- Mutations
 
 bool Delegations::QueueIsFull() {
-  const size_t max_weight = std::min<size_t>(kMaxQueuedWeight, options_.memory_bytes / 8);
+  const size_t max_weight = std::min<size_t>(kMaxQueuedWeight, copyset_.budget().DelegationShareBytes() / 8);
   return state_.queue().size() >= kMaxQueuedOperations || state_.queue().weight() >= max_weight ||
          state_.delegations().size() >= kMaxHeld;
 }
@@ -590,6 +590,12 @@ void Delegations::OnRecall(const proto::LeaseRecall& recall) {
   // After two recalls without a mutation in between, another mount is probably taking over this one's tree.
   if (counters_.recalls == earlier_recalls || std::exchange(recalled_at_, now) <= mutated_at_) return;
   for (const auto& [inode, delegation] : state_.delegations()) RequestReturn(inode);
+}
+
+bool Delegations::IsEmpty() {
+  const MutexLock lock(mu_);
+  return !in_budget_ && state_.delegations().empty() && state_.queue().committed() == state_.queue().last() &&
+         state_.queue().deferred_files() == 0 && !return_all_;
 }
 
 void Delegations::AddCounters(CounterSums& sums) {

@@ -28,9 +28,8 @@
 namespace curvefs::client {
 
 struct DelegationOptions {
-  bool enabled = false;               // If false, nothing is ever delegated.
-  uint64_t memory_bytes = 128 << 20;  // The limit for cached records and queued operations.
-  Duration timeout{};                 // Zero waits indefinitely.
+  bool enabled = false;  // If false, nothing is ever delegated.
+  Duration timeout{};    // Zero waits indefinitely.
 };
 
 struct DelegationCounters {
@@ -87,6 +86,7 @@ class Delegations {
 
   // Fails the calls that are waiting. Used during shutdown, together with CopysetClient::Stop.
   void Stop();
+  bool IsEmpty();  // Nothing is delegated, queued or waiting to be returned.
   void AddCounters(CounterSums& sums);
 
  private:
@@ -160,8 +160,9 @@ class Delegations {
   bool return_all_ CURVEFS_GUARDED_BY(mu_) =
       false;  // The leader still records delegations from before a reset.
 
-  uint64_t flush_to_ CURVEFS_GUARDED_BY(mu_) = 0;  // Entries up to this position are sent without delay.
-  uint64_t awaited_ CURVEFS_GUARDED_BY(mu_) = 0;   // A caller or another mount is waiting for this position.
+  uint64_t flush_to_ CURVEFS_GUARDED_BY(mu_) = 0;   // Entries up to this position are sent without delay.
+  uint64_t awaited_ CURVEFS_GUARDED_BY(mu_) = 0;    // A caller or another mount is waiting for this position.
+  bool in_budget_ CURVEFS_GUARDED_BY(mu_) = false;  // See MetadataBudget::CountDelegatingCopyset.
   bool returns_due_ CURVEFS_GUARDED_BY(mu_) = false;
   // When the oldest unsent entry and the oldest unstored deferral were added. Nullopt if there is none.
   std::optional<SteadyTime> queued_at_ CURVEFS_GUARDED_BY(mu_), deferred_at_ CURVEFS_GUARDED_BY(mu_);

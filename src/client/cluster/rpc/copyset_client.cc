@@ -45,17 +45,22 @@ Status RecallTimeoutError(Code code, const Status& reply) {
 
 }  // namespace
 
-Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions options) {
+Result<std::unique_ptr<CopysetClient>> CopysetClient::Create(CopysetClientOptions options, bool has_session) {
   if (options.servers.empty())
     return Fail(Code::kInvalid,
                 fmt::format("no metaserver address is known for copyset {}", options.copyset));
-  std::unique_ptr<CopysetClient> client(new CopysetClient(std::move(options)));
+  if (!options.connections) options.connections = std::make_shared<MetaserverConnections>();
+  return std::unique_ptr<CopysetClient>(new CopysetClient(std::move(options), has_session));
+}
+
+Result<std::unique_ptr<CopysetClient>> CopysetClient::Open(CopysetClientOptions options) {
+  ASSIGN_OR_RETURN(auto client, Create(std::move(options), /*has_session=*/true));
   RETURN_IF_ERROR(client->ReopenSession(0, client->options_.open_timeout));
   return client;
 }
 
-CopysetClient::CopysetClient(CopysetClientOptions options)
-    : options_(std::move(options)), leases_(Clock::System(), options_.max_cached_entries) {
+CopysetClient::CopysetClient(CopysetClientOptions options, bool has_session)
+    : options_(std::move(options)), has_session_(has_session), leases_(Clock::System(), options_.budget) {
   for (const net::Address& address : options_.servers) (void)FindOrAddServer(address.ToString());
 }
 
@@ -69,10 +74,11 @@ CopysetClient::~CopysetClient() {
   }
   proto::CloseSessionRequest request;
   FillHeader(request.mutable_header());
-  if (session() == 0) return;
   request.mutable_header()->set_session_id(session());
-  (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
-                             request.SerializeAsString(), kCloseSessionTimeout);
+  if (session() != 0)
+    (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
+                               request.SerializeAsString(), kCloseSessionTimeout);
+  servers_.clear();  // Their events use the other members.
 }
 
 void CopysetClient::Stop() {
@@ -465,7 +471,7 @@ bool CopysetClient::Pause(Duration time) {
 
 net::BlockingClient& CopysetClient::server(size_t i) {
   MutexLock lock(servers_mu_);
-  return *servers_[i].client;
+  return servers_[i].link->client();
 }
 
 // Skips servers that are no longer members of the copyset.
@@ -489,21 +495,13 @@ size_t CopysetClient::FindOrAddServer(const std::string& text) {
   const auto at = static_cast<size_t>(it - servers_.begin());
   if (it != servers_.end()) return at;
   if (servers_.size() >= kMaxServers) return kMaxServers;
-  net::ClientOptions options;
-  options.dialer.address = *address;
-  options.dialer.connection = options_.connection;
-  options.dialer.hello.cluster = options_.cluster;
-  auto self = std::make_shared<std::atomic<net::BlockingClient*>>();
-  net::Client::Events events{.push =
-                                 [this, self](net::FrameType type, std::string_view bytes) {
-                                   net::BlockingClient* from = self->load();
-                                   if (type == proto::kLeaseRecallFrame && from != nullptr)
-                                     HandleRecall(*from, bytes);
-                                 },
-                             .up = {},
-                             .down = [this, at](const Status&) { HandleDisconnect(at); }};
-  servers_.push_back({*address, std::make_unique<net::BlockingClient>(options, std::move(events))});
-  *self = servers_.back().client.get();
+  MetaserverConnections::Events events;
+  if (has_session_)
+    events = {options_.copyset, std::bind_front(&CopysetClient::HandleRecall, this),
+              [this, at] { HandleDisconnect(at); }};
+  const net::DialerOptions dialer{
+      .address = *address, .connection = options_.connection, .hello = {.cluster = options_.cluster}};
+  servers_.push_back({*address, options_.connections->Connect(dialer, std::move(events))});
   rotation_.push_back(at);
   return at;
 }
@@ -515,13 +513,7 @@ void CopysetClient::HandleDisconnect(size_t server) {
 }
 
 // Runs on the thread that drives the connection.
-void CopysetClient::HandleRecall(net::BlockingClient& from, std::string_view bytes) {
-  proto::LeaseRecall recall;
-  if (!recall.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    recall.Clear();
-    recall.set_all(true);  // Dropping every lease is safe for any recall.
-  }
-  if (recall.copyset_id() != 0 && recall.copyset_id() != options_.copyset) return;
+void CopysetClient::HandleRecall(net::BlockingClient& from, const proto::LeaseRecall& recall) {
   if (recall.delegation_size() > 0 || recall.all_delegations()) {
     MutexLock lock(callbacks_mu_);
     if (on_delegation_recall_) on_delegation_recall_(recall);

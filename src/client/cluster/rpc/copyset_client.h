@@ -18,6 +18,7 @@
 
 #include "client/cluster/cache/lease_cache.h"
 #include "client/cluster/rpc/leader_clock.h"
+#include "client/cluster/rpc/metaserver_connections.h"
 #include "common/base/clock.h"
 #include "common/base/deferred_task.h"
 #include "common/base/ids.h"
@@ -58,7 +59,9 @@ struct CopysetClientOptions {
   // ignore it.
   Duration recall_timeout = std::chrono::seconds(30);
   bool leases = true;  // Whether to request read leases and cache replies in the LeaseCache.
-  size_t max_cached_entries = LeaseCache::kDefaultMaxEntries;
+  // The clients of one file system share these two. Without `connections`, the client creates its own.
+  std::shared_ptr<MetadataBudget> budget = std::make_shared<MetadataBudget>();
+  std::shared_ptr<MetaserverConnections> connections{};
 };
 
 class CopysetClient {
@@ -66,6 +69,10 @@ class CopysetClient {
   // Connects and opens a session. Returns kInvalid if `options.servers` is empty, and kUnavailable if no
   // leader replies within `options.open_timeout`.
   static Result<std::unique_ptr<CopysetClient>> Open(CopysetClientOptions options);
+  // Returns a client that supports only Read(). It costs the servers nothing, and does no background work.
+  static Result<std::unique_ptr<CopysetClient>> WithoutSession(CopysetClientOptions options) {
+    return Create(std::move(options), /*has_session=*/false);
+  }
   // Closes the session on a best-effort basis.
   ~CopysetClient();
 
@@ -115,6 +122,7 @@ class CopysetClient {
   }
   LeaseCache& leases() { return leases_; }
   std::shared_ptr<const Clock> leader_clock() const { return leader_clock_; }
+  MetadataBudget& budget() const { return *options_.budget; }
   FsId fs() const { return options_.fs; }
   uint64_t copyset() const { return options_.copyset; }
   const std::string& predecessor_token() const { return options_.predecessor_token; }
@@ -237,7 +245,8 @@ class CopysetClient {
     bool deferred = false;  // The reply is kLocked or kWrongPartition, which the reply cache does not store.
   };
 
-  explicit CopysetClient(CopysetClientOptions options);
+  static Result<std::unique_ptr<CopysetClient>> Create(CopysetClientOptions options, bool has_session);
+  CopysetClient(CopysetClientOptions options, bool has_session);
 
   static Status MalformedReplyError();
   // Updates `result` with the reply to its withdrawal (RequestHeader.withdraw).
@@ -267,7 +276,7 @@ class CopysetClient {
   size_t NextServer(size_t at, size_t* rotation_size);
   // Returns the server's index, or a value >= servers() if the address is invalid or the table is full.
   size_t FindOrAddServer(const std::string& address);
-  void HandleRecall(net::BlockingClient& from, std::string_view bytes);
+  void HandleRecall(net::BlockingClient& from, const proto::LeaseRecall& recall);
   void HandleDisconnect(size_t server);
 
   template <typename Response>
@@ -280,6 +289,7 @@ class CopysetClient {
   }
 
   const CopysetClientOptions options_;
+  const bool has_session_;
   LeaseCache leases_;
   const std::shared_ptr<LeaderClock> leader_clock_ = std::make_shared<LeaderClock>(Clock::System());
   // Lets an acknowledgment that the watcher has delayed find out whether the connections still exist.
@@ -288,10 +298,10 @@ class CopysetClient {
     bool alive CURVEFS_GUARDED_BY(mu) = true;
   };
   const std::shared_ptr<Lifetime> lifetime_ = std::make_shared<Lifetime>();
-  Mutex servers_mu_;  // No other mutex is acquired while this one is held.
+  Mutex servers_mu_;  // The events of a link must not acquire it.
   struct Server {
     net::Address address;
-    std::unique_ptr<net::BlockingClient> client;
+    std::unique_ptr<MetaserverConnections::Link> link;
   };
   std::vector<Server> servers_ CURVEFS_GUARDED_BY(servers_mu_);  // Only grows, so indexes are stable.
   // The indexes of the servers that are tried in turn: the last result of `find_servers` (initially the

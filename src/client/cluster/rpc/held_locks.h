@@ -41,6 +41,11 @@ class HeldLocks {
   // Takes `locks` over from the session `predecessor`, which loses all its locks. Call it before Set.
   Status Inherit(uint64_t predecessor, std::span<const HeldLock> locks);
   std::vector<HeldLock> All();
+  // Returns true if no lock is held, and no loss of one remains to be reported.
+  bool IsEmpty() {
+    const MutexLock lock(mu_);
+    return held_.empty() && lost_.empty();
+  }
 
   // Returns the session in which a mutation of `files` must be applied, or 0 if no write lock covers them.
   // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.

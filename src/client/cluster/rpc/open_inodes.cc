@@ -230,6 +230,11 @@ Status OpenInodes::Created(const Creating& creating, InodeId inode) {
   return StatusOnly(opened);
 }
 
+bool OpenInodes::IsEmpty() {
+  MutexLock lock(mu_);
+  return open_.empty();
+}
+
 size_t OpenInodes::size() {
   MutexLock lock(mu_);
   return static_cast<size_t>(std::ranges::count_if(open_, [](const auto& e) { return e.second.count > 0; }));

@@ -77,7 +77,8 @@ class OpenInodes {
   // Registers inodes that another session has open, so that they survive its end and later failovers. Counts
   // no open, so each stays registered until it has been opened and closed.
   Status Inherit(std::span<const InodeId> inodes);
-  size_t size();  // Returns the number of open inodes, without the lingering ones.
+  size_t size();   // Returns the number of open inodes, without the lingering ones.
+  bool IsEmpty();  // No inode is open, lingering or inherited.
 
  private:
   struct Entry {

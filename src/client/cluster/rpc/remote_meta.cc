@@ -143,6 +143,13 @@ RemoteMeta::~RemoteMeta() {
   open_.Stop();
 }
 
+void RemoteMeta::AddCounters(CounterSums& sums) {
+  copyset_.AddCounters(sums);
+  leases().AddCounters(sums);
+  delegations_.AddCounters(sums);
+  sums["meta_open_inodes"] += open_.size();
+}
+
 Status RemoteMeta::Finish() {
   const Status flushed = delegations_.Flush();
   access_.Finish();

@@ -93,7 +93,12 @@ class RemoteMeta final {
     RETURN_IF_ERROR(open_.Inherit(open));
     return locks_.Inherit(predecessor, locks);
   }
-  size_t open_inodes() { return open_.size(); }
+  // Returns true if the end of the session would lose nothing but cached metadata.
+  bool HoldsNothing() {
+    return open_.IsEmpty() && locks_.IsEmpty() && access_.IsEmpty() && delegations_.IsEmpty() &&
+           leases().Remaining() == Duration();
+  }
+  void AddCounters(CounterSums& sums);
 
   // Commits the queued operations, and sends the buffered access times on a best-effort basis. Call it when
   // unmounting.

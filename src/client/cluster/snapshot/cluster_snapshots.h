@@ -16,6 +16,7 @@ class ClusterSnapshots final : public SnapshotClient {
       : meta_(meta), count_entries_(std::move(count_entries)) {}
 
   meta::FsContext context() const override { return meta_.context(); }
+  std::shared_ptr<MetadataBudget> budget() const override { return meta_.router().budget(); }
   Timestamp Now() const override { return meta_.clock().Wall(); }
   Result<std::vector<PartitionId>> ListPartitions() override;
   Result<proto::ReadSnapshotResponse> ReadSnapshot(PartitionId partition,

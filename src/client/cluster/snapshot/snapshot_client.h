@@ -5,6 +5,7 @@
 
 #include <vector>
 
+#include "client/cluster/cache/metadata_budget.h"
 #include "meta/model/txn.h"
 #include "meta/proto/metaserver.pb.h"
 
@@ -15,6 +16,7 @@ class SnapshotClient {
   virtual ~SnapshotClient() = default;
 
   virtual meta::FsContext context() const = 0;
+  virtual std::shared_ptr<MetadataBudget> budget() const { return std::make_shared<MetadataBudget>(); }
   // The clock for all times in the catalog. See MetaClient::SharedClock.
   virtual Timestamp Now() const { return Clock::System().Wall(); }
   virtual Result<std::vector<PartitionId>> ListPartitions() = 0;

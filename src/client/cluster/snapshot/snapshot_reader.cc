@@ -95,7 +95,7 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
   const MutexLock lock(mu_);
   if (newer_bytes_ > kGenerationBytes) {
     dropped = std::exchange(older_, std::exchange(newer_, {}));
-    newer_bytes_ = 0;
+    older_bytes_ = std::exchange(newer_bytes_, 0);
   }
   // The reader does not learn that a snapshot has been deleted.
   const SteadyTime now = Clock::System().Steady();
@@ -117,6 +117,7 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
     pages.emplace(range.first, page);
     if (i == 0) first = page;
   }
+  account_.SetBytes(newer_bytes_ + older_bytes_);
   return first;
 }
 

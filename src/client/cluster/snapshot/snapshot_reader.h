@@ -28,8 +28,8 @@ Status ForEachPage(
 Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
                      const std::function<Status(std::string_view key, std::string_view value)>& visit);
 
-// Evaluates read operations in snapshots. It caches about 64 MiB of records, which never become outdated.
-// Thread-safe.
+// Evaluates read operations in snapshots. It caches up to 64 MiB of records within the client's
+// MetadataBudget. They never become outdated. Thread-safe.
 class SnapshotReader {
  public:
   // `client` must outlive the reader.
@@ -82,11 +82,15 @@ class SnapshotReader {
   std::vector<InodeId> PredictDirectories(SnapshotId snapshot, InodeId dir);
   Result<std::vector<meta::DirEntry>> FetchEntries(SnapshotId snapshot, meta::ReadDirOp op);
   void NoteMiss(SnapshotId snapshot, InodeId dir);
+  void DropPages() CURVEFS_REQUIRES(mu_) {
+    newer_ = older_ = {};
+    newer_bytes_ = older_bytes_ = 0;
+  }
 
   SnapshotClient& client_;
   DirectoryPrefetch prefetch_;
   WalkPredictor walk_;
-  Mutex mu_;  // No other lock is acquired while this one is held.
+  Mutex mu_;  // Only the budget's locks are acquired after it.
   // Two generations of pages, by snapshot and first key. The older is dropped when the newer is full.
   struct SnapshotPages {
     absl::btree_map<std::string, std::shared_ptr<const Page>, std::less<>> by_key;
@@ -94,9 +98,10 @@ class SnapshotReader {
   };
   using Cache = absl::flat_hash_map<SnapshotId, SnapshotPages>;
   Cache newer_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
-  size_t newer_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
+  size_t newer_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, older_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   // See ReadSnapshotRequest.proof. Empty unless the token is for a directory.
   absl::flat_hash_map<std::pair<SnapshotId, uint64_t>, proto::SubtreeProof> proofs_ CURVEFS_GUARDED_BY(mu_);
+  MetadataBudget::Account account_{client_.budget(), mu_, std::bind_front(&SnapshotReader::DropPages, this)};
 };
 
 }  // namespace curvefs::client

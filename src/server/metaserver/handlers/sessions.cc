@@ -131,7 +131,7 @@ void OpenSession(const MetaTarget& target, std::shared_ptr<proto::OpenSessionReq
                                            response.set_lease_ms(SessionLeaseMs(target));
                                            response.set_term(target.group->status().term);
                                            response.set_time_ns(target.copyset->now().ns);
-                                           reply(response.SerializeAsString());
+                                           reply(WithQuotaHint(target, response.SerializeAsString()));
                                          });
 }
 
