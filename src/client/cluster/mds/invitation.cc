@@ -3,6 +3,7 @@
 #include <absl/strings/ascii.h>
 #include <absl/strings/escaping.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -43,7 +44,7 @@ Result<std::string> MakeCredentialsDirectory(const std::string& name) {
 Status CreateOnce(const std::string& path, const std::string& content) {
   Disk& disk = Disk::Posix();
   if (disk.Exists(path) == true) return {};
-  const std::string temporary = fmt::format("{}.{}", path, ::gettid());
+  const std::string temporary = fmt::format("{}.{}", path, ::syscall(SYS_gettid));
   RETURN_IF_ERROR(WritePrivateFile(temporary, content));
   const Status linked = disk.Link(temporary, path);
   (void)disk.Remove(temporary);
