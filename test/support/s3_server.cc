@@ -359,7 +359,6 @@ HttpReply S3Server::Authorize(const HttpRequest& request) {
   if (!md5.empty() && md5 != Base64Of(DigestOf(EVP_md5(), request.body)))
     return Error(400, "BadDigest", "The Content-MD5 you specified did not match.");
   if (hash == "UNSIGNED-PAYLOAD") {
-    if (options_.certificate == nullptr) return Error(400, "InvalidRequest", "unsigned payload without TLS");
     if (request.method == "PUT" && request.Header("x-amz-checksum-crc32c").empty() && md5.empty())
       return Error(400, "InvalidRequest", "neither a hash nor a checksum");
   } else if (hash != HexOf(DigestOf(EVP_sha256(), request.body))) {

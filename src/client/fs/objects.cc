@@ -275,7 +275,7 @@ Result<s3::ClientOptions> ToClientOptions(const StoreUrl& url, const s3::Locatio
   ASSIGN_OR_RETURN(o.endpoint, s3::Endpoint::Parse(url.s3_endpoint, location.provider));
   o.region = url.s3_region;
   o.style = url.s3_style == "virtual" ? s3::Style::kVirtual : s3::Style::kPath;
-  o.sign_payload = options.s3_sign_payload;
+  o.payload = options.s3_payload;
   ASSIGN_OR_RETURN(o.object_settings, s3::ObjectSettings::Parse(url.s3_sse, url.s3_storage_class));
   o.retry_total = options.s3_timeout;
   o.request_timeout = std::max<Duration>(o.request_timeout, options.s3_timeout);

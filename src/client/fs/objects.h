@@ -16,6 +16,7 @@
 #include "common/base/status.h"
 #include "store/object_store.h"
 #include "store/s3/credentials.h"
+#include "store/s3/upload_headers.h"
 #include "store/volume/volume_store.h"
 
 namespace curvefs::object::s3 {
@@ -31,7 +32,7 @@ inline constexpr char kDefaultRegion[] = "us-east-1";
 struct ObjectsOptions {
   std::optional<std::string> data;  // As in --data.
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
-  bool s3_sign_payload = true;
+  object::s3::Payload s3_payload = object::s3::Payload::kAuto;
   uint64_t s3_uploads = 16;                             // The maximum number of requests in flight.
   uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
   Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.

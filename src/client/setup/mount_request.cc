@@ -282,7 +282,9 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
                .s3_ca = given("s3-ca", c.s3_ca),
                .s3_sse = given("s3-sse", c.s3_sse),
                .s3_storage_class = given("s3-storage-class", c.s3_storage_class),
-               .s3_sign_payload = c.s3_payload == "signed",
+               .s3_payload = c.s3_payload == "auto"     ? object::s3::Payload::kAuto
+                             : c.s3_payload == "signed" ? object::s3::Payload::kSigned
+                                                        : object::s3::Payload::kUnsigned,
                .s3_uploads = c.s3_uploads,
                .s3_upload_limit = c.s3_upload_limit,
                .s3_download_limit = c.s3_download_limit,

@@ -80,7 +80,7 @@ struct MountConfig : Config {
   std::string s3_style = "path";
   std::string s3_ca;
   std::string s3_sse, s3_storage_class;
-  std::string s3_payload = "signed";
+  std::string s3_payload = "auto";
   uint64_t s3_uploads = 16;
   uint64_t s3_upload_limit = 0;
   uint64_t s3_download_limit = 0;

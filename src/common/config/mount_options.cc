@@ -159,9 +159,10 @@ std::vector<row::Group> MountGroups() {
            Text("s3-storage-class", &C::s3_storage_class, "CLASS",
                 "Storage class of new objects, such as STANDARD_IA, or default for the bucket's own setting. "
                 "A standalone file system remembers it. For a cluster, use 'curvefs fs update'."),
-           Choice("s3-payload", &C::s3_payload, "signed|unsigned",
-                  "Whether the signature of an upload covers its data. Unsigned payloads need less CPU and "
-                  "are allowed only over HTTPS."),
+           Choice("s3-payload", &C::s3_payload, "auto|signed|unsigned",
+                  "Whether the signature of an upload covers the SHA-256 of its data, or only a CRC-32C, "
+                  "which needs less CPU but detects no forgery. auto uses the CRC for large uploads if the "
+                  "store verifies it. unsigned always does, and needs HTTPS."),
            Count("s3-uploads", &C::s3_uploads, 1, 1024,
                  "Maximum number of concurrent uploads. With --writeback, up to half as many come from the "
                  "cache disk."),

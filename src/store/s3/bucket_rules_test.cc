@@ -87,12 +87,36 @@ TEST_F(BucketRules, UnsupportedChecksumIsReplacedByContentMd5) {
     return S3Server::ErrorReply(501, "NotImplemented");
   });
   ClientOptions options = QuickOptions(server);
-  options.sign_payload = false;
+  options.payload = Payload::kUnsigned;
   options.transport.ca_file = testing::TempDir() + "curvefs-rules-ca-" + std::to_string(::getpid());
   std::ofstream(options.transport.ca_file) << certificate.certificate;
   EXPECT_TRUE(MakeClient(options)->Put("k", One("x")).ok());
   EXPECT_EQ(server.Objects().size(), 1u);
   std::filesystem::remove(options.transport.ca_file);
+}
+
+TEST_F(BucketRules, Crc32cReplacesSha256OnlyIfTheStoreConfirmsIt) {
+  enum Store { kVerifies, kIgnores, kRejectsChecksum, kRejectsUnsigned };
+  for (const auto& each : {std::pair(kVerifies, "both crc crc "),
+                           {kIgnores, "both sha sha "},
+                           {kRejectsChecksum, "both sha sha sha "},
+                           {kRejectsUnsigned, "both crc sha sha "}}) {
+    const Store store = each.first;
+    std::string sent;
+    server_.SetRule([&](const HttpRequest& r) -> Verdict {
+      const std::string crc = r.Header("x-amz-checksum-crc32c");
+      const bool is_unsigned = r.Header("x-amz-content-sha256") == "UNSIGNED-PAYLOAD";
+      sent += crc.empty() ? "sha " : is_unsigned ? "crc " : "both ";
+      if (crc.empty() || store == kIgnores) return std::nullopt;
+      if (store == kRejectsChecksum) return S3Server::ErrorReply(501, "NotImplemented");
+      if (store == kRejectsUnsigned && is_unsigned) return Denied();
+      return HttpReply{.headers = {{"x-amz-checksum-crc32c", crc}}};
+    });
+    const auto client = MakeClient(QuickOptions(server_));
+    for (int i = 0; i < 3; ++i) EXPECT_TRUE(client->Put("k", One(RandomBytes(300'000, i))).ok());
+    server_.SetRule(nullptr);
+    EXPECT_EQ(sent, each.second);
+  }
 }
 
 TEST_F(BucketRules, ConfiguredEncryptionAndStorageClassAreSent) {

@@ -75,7 +75,7 @@ struct Client::Request {
 
 Result<std::unique_ptr<Client>> Client::Make(ClientOptions options, CredentialSource source,
                                              const Clock& clock) {
-  if (!options.sign_payload && !options.endpoint.tls) {
+  if (options.payload == Payload::kUnsigned && !options.endpoint.tls) {
     return Fail(Code::kInvalid,
                 "unsigned S3 payloads require an https:// endpoint, because nothing else protects the data "
                 "in transit");
@@ -363,14 +363,37 @@ Status Client::Put(const std::string& key, const BufferList& body, bool if_absen
 }
 
 Result<std::unique_ptr<Client::Request>> Client::StartUpload(Operation operation) {
-  operation.sign_payload = options_.sign_payload;
+  operation.sign_payload = options_.payload != Payload::kUnsigned;
   operation.settings = options_.object_settings;
   UploadRequirements known;
   {
     MutexLock lock(mu_);
     known = upload_requirements_;
   }
-  UploadNegotiation negotiation(options_.object_settings, known, !options_.sign_payload);
+  constexpr size_t kMinCrc32cBytes = 256 << 10;  // The SHA-256 of a smaller body costs less than its request.
+  Crc32cSupport support = crc32c_support_;
+  const bool tries_crc32c = options_.payload == Payload::kAuto && support != Crc32cSupport::kNone &&
+                            protocol_.features().upload_requirements && !known.content_md5 &&
+                            TotalSize(*operation.body) >= kMinCrc32cBytes;
+  if (tries_crc32c) {
+    Operation checked = operation;
+    checked.requirements = known;
+    checked.send_crc32c = true;
+    checked.sign_payload = support == Crc32cSupport::kUnknown;
+    auto r = std::make_unique<Request>(protocol_, Lane::kUpload, checked);
+    Execute(r.get());
+    if (r->status.ok()) {
+      if (!r->exchange.Header("x-amz-checksum-crc32c").empty()) {
+        crc32c_support_.compare_exchange_strong(support, Crc32cSupport::kVerifies);
+      } else if (crc32c_support_.exchange(Crc32cSupport::kNone) == Crc32cSupport::kVerifies) {
+        LogWarning("the store no longer confirms the CRC-32C of uploads; signing their data instead",
+                   {{"object", operation.key}});
+      }
+      return r;
+    }
+    if (!IsRequestRejected(r->failure)) return Fail(r->status);
+  }
+  UploadNegotiation negotiation(options_.object_settings, known, !operation.sign_payload);
   Status rejected;  // The error of the first attempt. Later errors only reject guessed headers.
   std::unique_ptr<Request> r;
   for (;;) {
@@ -382,7 +405,10 @@ Result<std::unique_ptr<Client::Request>> Client::StartUpload(Operation operation
     if (rejected.ok()) rejected = r->status;
     if (!negotiation.Advance(r->failure)) return Fail(rejected);
   }
-  if (negotiation.current() == known) return r;
+  if (negotiation.current() == known) {
+    if (tries_crc32c) crc32c_support_ = Crc32cSupport::kNone;
+    return r;
+  }
   {
     MutexLock lock(mu_);
     if (std::exchange(upload_requirements_, negotiation.current()) == negotiation.current()) return r;

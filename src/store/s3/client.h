@@ -44,7 +44,7 @@ struct ClientOptions {
   Endpoint endpoint;
   Style style = Style::kPath;
   std::string region = "us-east-1";
-  bool sign_payload = true;  // If false, the signature does not cover bodies. That requires TLS.
+  Payload payload = Payload::kAuto;
   ObjectSettings object_settings;
   TransportOptions transport;
   Duration request_timeout = std::chrono::seconds(60);  // How long one attempt may go without progress.
@@ -194,6 +194,8 @@ class Client {
   Timestamp renew_at_ CURVEFS_GUARDED_BY(mu_);      // Unused if the credentials do not expire.
   bool reloading_ CURVEFS_GUARDED_BY(mu_) = false;  // A thread is calling source_.
   CondVar reloaded_;
+  enum class Crc32cSupport { kUnknown, kVerifies, kNone };
+  std::atomic<Crc32cSupport> crc32c_support_ = Crc32cSupport::kUnknown;  // See Payload::kAuto.
   UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // Those of the last successful upload.
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);
 };

@@ -631,11 +631,11 @@ TEST_F(ClientTest, TlsIsVerified) {
   const std::string bytes = RandomBytes(1'000'000);
   EXPECT_TRUE(client->Put("k", One(bytes)).ok());
   EXPECT_TRUE(client->Get("k").value_or("") == bytes);
-  options.sign_payload = false;
+  options.payload = Payload::kUnsigned;
   EXPECT_TRUE(MakeClient(options)->Put("k", One("y")).ok());
   std::filesystem::remove(path);
   options = QuickOptions(server_);
-  options.sign_payload = false;
+  options.payload = Payload::kUnsigned;
   EXPECT_EQ(Client::Make(options, TestKeys, Clock::System()).error().code(), Code::kInvalid)
       << "only over TLS";
 }

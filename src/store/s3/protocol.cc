@@ -127,7 +127,7 @@ class S3Api final : public Protocol {
     // MD5 takes longer than the rest of an upload's CPU work, so it is sent only to buckets that require it.
     if (op.requirements.content_md5) {
       headers.emplace_back("Content-MD5", Md5Base64(*op.body));
-    } else if (!op.sign_payload) {
+    } else if (!op.sign_payload || op.send_crc32c) {
       headers.emplace_back("x-amz-checksum-crc32c", Crc32cBase64(*op.body));
     }
     return {.method = "PUT", .headers = std::move(headers)};

@@ -43,6 +43,7 @@ struct Operation {
   bool if_absent = false;
   std::string if_version;  // Also for kGet and kDelete: empty, or the version that the object must have.
   bool sign_payload = true;
+  bool send_crc32c = false;  // Also if the payload is signed.
   ObjectSettings settings;
   UploadRequirements requirements;
   const ObjectProperties* properties = nullptr;  // A multipart upload needs them.

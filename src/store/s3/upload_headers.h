@@ -42,6 +42,15 @@ struct UploadRequirements {
 std::vector<std::pair<std::string, std::string>> ObjectHeaders(const ObjectSettings& settings,
                                                                const UploadRequirements& requirements);
 
+// What protects the body of an upload.
+enum class Payload {
+  kSigned,    // The signature covers its SHA-256.
+  kUnsigned,  // The signature covers only a checksum. It requires TLS, because the store may ignore that.
+  // A large upload has both at first. A store that verifies the CRC-32C repeats it in its reply, and from
+  // then on gets only that.
+  kAuto,
+};
+
 // The sequence of attempts of one upload. It makes at most five. Not thread-safe.
 class UploadNegotiation {
  public:

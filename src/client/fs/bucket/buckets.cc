@@ -112,7 +112,7 @@ Result<std::shared_ptr<s3::Client>> Buckets::Connect(const proto::BucketAddress&
                     ToPrintable(address.endpoint())));
   }
   ObjectsOptions options = options_;
-  options.s3_sign_payload = true;
+  options.s3_payload = object::s3::Payload::kSigned;
   if (!like_store || !profile.empty()) options.fallback_credentials = nullptr;
   const StoreUrl url{.s3_endpoint = address.endpoint(),
                      .s3_region = address.region(),
