@@ -5,7 +5,6 @@
 namespace curvefs::object {
 namespace {
 
-constexpr size_t kSampleBuckets = 256;  // Hash buckets per check. Each holds at most one object on average.
 constexpr size_t kMaxRemembered = 8192;
 
 }  // namespace
@@ -25,10 +24,10 @@ std::vector<ObjectName> CacheIndex::PartsOf(const ObjectName& pack) const {
   return parts;
 }
 
-std::vector<ObjectName> CacheIndex::NextSample() {
+std::vector<ObjectName> CacheIndex::NextSample(size_t count) {
   std::vector<ObjectName> sample;
-  const size_t buckets = entries_.bucket_count();
-  for (size_t i = 0; i < std::min(buckets, kSampleBuckets); ++i) {
+  const size_t buckets = entries_.bucket_count();  // Each holds at most one object on average.
+  for (size_t i = 0; i < std::min(buckets, count); ++i) {
     sample_bucket_ = (sample_bucket_ + 1) % buckets;
     for (auto it = entries_.begin(sample_bucket_); it != entries_.end(sample_bucket_); ++it)
       sample.push_back(it->first);

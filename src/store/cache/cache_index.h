@@ -49,8 +49,8 @@ class CacheIndex {
   Entry* Find(const ObjectName& name);
   // Returns the cached parts of a pack; see PartName.
   std::vector<ObjectName> PartsOf(const ObjectName& pack) const;
-  // Returns a few objects. Successive calls cycle through all of them.
-  std::vector<ObjectName> NextSample();
+  // Returns at most about `count` objects. Successive calls cycle through all of them.
+  std::vector<ObjectName> NextSample(size_t count);
 
   void Reserve(uint16_t disk, uint64_t bytes) { disks_[disk].bytes += bytes; }
   void Release(uint16_t disk, uint64_t bytes) { disks_[disk].bytes -= bytes; }

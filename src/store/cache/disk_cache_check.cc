@@ -16,7 +16,13 @@ void DiskCacheStore::CheckDisks() {
     }
   }
   RelockableMutexLock lock(mu_);
-  const std::vector<ObjectName> sample = index_.NextSample();
+  // Each check wakes a helper thread, and a missing file harms only a cache that is in use.
+  constexpr size_t kSample = 256, kSampleWhileUnused = 4;
+  constexpr uint32_t kChecksUntilUnused = 10;
+  const uint64_t uses = stats_.hits + stats_.misses + stats_.fills + stats_.uploads;
+  if (std::exchange(uses_at_check_, uses) != uses || pending_ > 0) checks_since_use_ = 0;
+  const std::vector<ObjectName> sample =
+      index_.NextSample(++checks_since_use_ > kChecksUntilUnused ? kSampleWhileUnused : kSample);
   lock.Unlock();
   for (const ObjectName& name : sample) Verify(name);
   for (size_t disk = 0; disk < shards_.size(); ++disk) {

@@ -240,6 +240,8 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   std::set<ObjectName> filling_ CURVEFS_GUARDED_BY(mu_);  // Being written to a disk.
   RecentObjects recent_misses_ CURVEFS_GUARDED_BY(mu_);
   DiskCacheStats stats_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t uses_at_check_ CURVEFS_GUARDED_BY(mu_) = 0, checks_since_use_
+                                                       CURVEFS_GUARDED_BY(mu_) = 0;  // For CheckDisks.
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   DeferredTask uploader_{[this] { UploadPending(); }, options_.upload_threads};
   DeferredTask checker_{options_.check_interval, [this] {
