@@ -4,17 +4,21 @@
   files N         creates N empty files through two mounts, restarts a leader, and checks, backs up and restores them
   file-systems N  creates N file systems
   mounts N        mounts one file system N times, then kills its leader
-  clients N       does the same with N clients of the library, which need fewer threads
+  clients N       does the same with N clients of the library, which share one process
+  copysets N      reports what a mount on S3 with a disk cache and a client of the library cost while they are idle,
+                  with 1 and with N copysets; needs the target s3_test_server
 
-Needs root, /dev/fuse and etcd. A mount has about 110 threads, so kernel.pid_max must exceed 110 * N for `mounts`.
+Needs root, /dev/fuse and etcd.
 """
 import argparse
+import collections
 import concurrent.futures
 import contextlib
 import ctypes
 import json
 import multiprocessing
 import os
+import re
 import resource
 import shutil
 import signal
@@ -22,6 +26,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import uuid
 from pathlib import Path
 
 FILES_PER_DIRECTORY = 1000
@@ -59,14 +64,14 @@ def measure_idle_cpu(seconds=15):
     return max(used, key=used.get)
 
 
-def create_fs(name):
-    curvefs("fs", "create", name, "--data", f"dir:{base}/objects/{name}", "--mds", mds)
+def create_fs(name, *args):
+    curvefs("fs", "create", name, "--mds", mds, *args or ["--data", f"dir:{base}/objects/{name}"])
 
 
-def mount(index):
+def mount(index, fs="bench", *args):
     path = base / f"mount{index}"
     path.mkdir()
-    curvefs("mount", f"mds://{mds}/bench", path)
+    curvefs("mount", f"mds://{mds}/{fs}", path, *args)
     mounted.append(path)
     return path
 
@@ -170,6 +175,8 @@ def measure_failover(connect, make_directory):
     empty = resident_bytes()
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
         clients = list(pool.map(connect, range(options.count)))
+        list(pool.map(make_directory, clients, (f"before{i}" for i in range(options.count))))
+    time.sleep(15)
     leader = measure_idle_cpu()
     report("Resident memory of a metaserver per client", f"{(resident_bytes() - empty) // options.count >> 10} KiB")
     start = time.monotonic()
@@ -201,15 +208,78 @@ def measure_clients():
         return client
 
     measure_failover(connect, lambda client, name: check(library.curvefs_mkdir(client, f"/{name}".encode(), 0o755)))
-    report("Threads per client", len(os.listdir("/proc/self/task")) // options.count)
+    report("Threads per client", f"{len(os.listdir('/proc/self/task')) / options.count:.1f}")
+
+
+def report_footprints(when, pids, seconds=10):
+    def count_switches(pid):
+        counts = collections.Counter()
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(OSError):
+                counts[thread.name] = int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", (thread / "status").read_text(), re.M)[1])
+        return counts
+
+    before = {pid: count_switches(pid) for pid in pids.values()}
+    time.sleep(seconds)
+    for name, pid in pids.items():
+        switches, status = count_switches(pid), Path(f"/proc/{pid}/status").read_text()
+        resident, private = (int(re.search(key + r":\s+(\d+)", status)[1]) >> 10 for key in ("VmRSS", "RssAnon"))
+        report(f"{name}, {when}", f"{len(switches)} threads, {len(os.listdir(f'/proc/{pid}/fd'))} descriptors, "
+               f"{(switches - before[pid]).total() / seconds:.0f} wake-ups/s, {resident} MiB resident, {private} MiB of it private")
+
+
+def measure_copysets():
+    def spawn(*command):
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        cleanup.callback(process.kill)
+        return process.pid, process.stdout.readline().strip()
+
+    def write_and_read(directory):
+        directory.mkdir()
+        (directory / "file").write_bytes(bytes(1 << 20))
+        return len((directory / "file").read_bytes())
+
+    os.environ.update(AWS_ACCESS_KEY_ID="TESTACCESSKEY", AWS_SECRET_ACCESS_KEY="secret")
+    _, endpoint = spawn(programs / "test/support/s3_test_server", "--secret-key", "secret", "--region", "us-east-1")
+    cleanup.callback(unmount_all)
+    pids = {}
+    for count in 1, options.count:
+        fs = f"fs{count}"
+        create_fs(fs, "--data", f"s3://bucket/{fs}", "--s3-endpoint", endpoint)
+        # A file system gets at most one copyset per metaserver until they fill up, but retired metaservers count too.
+        for number in range(4, count + 1):
+            curvefs("topology", "create", "metaserver", f"127.0.0.1:{number}", "--in", "host1", "--uuid", uuid.uuid4(),
+                    "--grpc-address", f"127.0.0.2:{number}", "--mds", mds)
+            curvefs("topology", "retire", number, "--mds", mds)
+        for partitions in *range(16, count, 16), count:
+            curvefs("fs", "update", fs, "--partitions", partitions, "--mds", mds)
+        curvefs("fs", "keys", "set", fs, "--mds", mds)  # Without them, the mount would do the maintenance of all copysets.
+        copysets = len({row["copyset"] for row in json.loads(curvefs("partition", "list", fs, "--mds", mds, "--json"))})
+        time.sleep(15)
+        path = mount(count, fs, "--cache-dir", base / f"cache{count}")
+        os.statvfs(path)
+        pids[f"A mount with {copysets} copysets"] = int(re.search(r"mount\.pid\D+(\d+)", (path / ".curvefs.config").read_text())[1])
+    pids["Python with a client of the library"], result = spawn(sys.executable, "-uc", f"""if True:
+        import ctypes, signal
+        connect = ctypes.CDLL("{programs}/libcurvefs.so.0").curvefs_connect
+        print(connect(b"mds://{mds}/{fs}", None, None, ctypes.byref(ctypes.c_void_p()))), signal.pause()""")
+    assert result == "0", "the client of the library has failed to connect"
+    time.sleep(15)
+    report_footprints("after df", pids)
+    with concurrent.futures.ThreadPoolExecutor(64) as pool:
+        list(pool.map(write_and_read, (path / str(i) for path in mounted for i in range(300))))
+    time.sleep(50)
+    report_footprints("a minute after a burst", dict(list(pids.items())[:-1]))
 
 
 def unmount_all():
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
         list(pool.map(lambda path: curvefs("umount", path), mounted))
+    mounted.clear()
 
 
-MEASUREMENTS = {"files": measure_files, "file-systems": measure_file_systems, "mounts": measure_mounts, "clients": measure_clients}
+MEASUREMENTS = {"files": measure_files, "file-systems": measure_file_systems, "mounts": measure_mounts, "clients": measure_clients,
+                "copysets": measure_copysets}
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
 parser.add_argument("what", choices=MEASUREMENTS)
 parser.add_argument("count", type=int)
