@@ -69,6 +69,7 @@ Result<MetaUsage> ClusterQuotas::Usage() {
     if (p.id != PartitionId(0) && !MetadataTimeLimit::Remaining()) limit.emplace(kUsageTimeout);
     const Result<MetaUsage> usage = UsageOf(p.id);
     if (!usage && !limit) return usage;
+    if (!usage) router_.RefreshRoutesLater();
     const MutexLock lock(usage_mu_);
     KnownUsage& known = known_usage_[p.id];
     if (usage) known = {*usage, false};

@@ -184,6 +184,7 @@ bool PartitionRouter::IsIdle(const CopysetSessionPtr& session) {
 void PartitionRouter::CloseIdleSessions() {
   std::vector<uint64_t> copysets;
   std::vector<std::shared_ptr<CopysetClient>> unused;  // Destroyed without the lock.
+  if (routes_outdated_.exchange(false)) (void)RefreshRoutes();
   const Result<uint64_t> root = CopysetOf(PartitionId(0));
   {
     MutexLock lock(mu_);
@@ -196,12 +197,20 @@ void PartitionRouter::CloseIdleSessions() {
     }
     std::erase_if(readers_, [](const auto& entry) { return entry.second == nullptr; });
   }
+  // A client's list of servers is not locked under `mu_`, because its holder can wait for a recall that needs
+  // `mu_`.
+  const auto remember_leader = [this](CopysetClient& client) {
+    const net::Address leader = client.presumed_leader();
+    MutexLock lock(mu_);
+    first_to_try_[client.copyset()] = leader;
+  };
+  for (const auto& reader : unused) remember_leader(*reader);
   for (const uint64_t copyset : copysets) {
     Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
     if (stopped_ || !open_mu.TryLock()) continue;
     const AdoptedLock open_lock(open_mu);
     CopysetSessionPtr session;  // Its destructor closes it, after `mu_` has been released.
-    MutexLock lock(mu_);
+    RelockableMutexLock lock(mu_);
     if (!IsIdle(sessions_.at(copyset))) continue;
     LogDebug("closing an idle metaserver session", {{"copyset", copyset}});
     session = std::move(sessions_.extract(copyset).mapped());
@@ -210,6 +219,8 @@ void PartitionRouter::CloseIdleSessions() {
     session->client->leases().Watch({});  // The kernel's attributes from the other copysets stay valid.
     session->client->leases().Clear();
     session->meta->AddCounters(closed_counters_);
+    lock.Unlock();
+    remember_leader(*session->client);
   }
   closer_.Schedule();
 }
@@ -239,6 +250,7 @@ CopysetClientOptions PartitionRouter::ClientOptionsFor(uint64_t copyset) {
   }
   MutexLock lock(mu_);
   options.servers = routes_.copysets[copyset];
+  std::ranges::rotate(options.servers, std::ranges::find(options.servers, first_to_try_[copyset]));
   return options;
 }
 
@@ -250,7 +262,7 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
   const bool first = OpenSessions().empty();
   if (!first) options.open_timeout = kOpenAttemptTimeout;
   const SteadyTime begin = Clock::System().Steady();
-  for (;; SleepFor(kRouteRetryDelay)) {
+  for (size_t failures = 0;; SleepFor(kRouteRetryDelay)) {
     Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
     if (!LockUnlessCancelled(open_mu)) return Fail(CancelledError());
     const AdoptedLock open_lock(open_mu);
@@ -284,6 +296,10 @@ Result<CopysetSessionPtr> PartitionRouter::OpenSession(uint64_t copyset, bool wa
         (options.timeout == Duration() || now - begin < options.timeout) && !CallerWasKilled();
     if (!token_may_be_new && !wait_for_leader) return Fail(opened.error());
     if (opened.error() == Code::kIo && InjectedBug("lost_open_session_reply")) return Fail(opened.error());
+    // A silent server uses up the whole attempt, so the next one starts with another.
+    std::ranges::rotate(options.servers, options.servers.begin() + 1);
+    if (++failures % options.servers.size() == 0 && !MetadataTimeLimit::Remaining() && RefreshRoutes())
+      options.servers = ClientOptionsFor(copyset).servers;
   }
 }
 

@@ -85,6 +85,8 @@ class PartitionRouter {
   uint64_t TakePlacements() { return placements_.exchange(0); }
   // Fetches the routing table, at most once a second. Returns whether it got one.
   bool RefreshRoutes();
+  // Does that in the background, before the clients of ReaderFor are next replaced.
+  void RefreshRoutesLater() { routes_outdated_ = true; }
 
   // These register the callbacks of MetaClient with all current and future sessions.
   void WatchAttributes(AttributeWatcher watcher);
@@ -119,7 +121,7 @@ class PartitionRouter {
   const RouterOptions options_;
   const std::shared_ptr<MetaserverConnections> connections_ = std::make_shared<MetaserverConnections>();
   const SteadyTime created_at_ = Clock::System().Steady();
-  std::atomic<bool> stopped_{false};
+  std::atomic<bool> stopped_{false}, routes_outdated_{false};
   std::atomic<uint64_t> placements_{0};
 
   Mutex loss_mu_;  // Held while `loss_watcher_` runs.
@@ -141,6 +143,8 @@ class PartitionRouter {
       CURVEFS_GUARDED_BY(mu_);                         // They have no session.
   uint64_t period_ CURVEFS_GUARDED_BY(mu_) = 0;        // Counts the runs of `closer_`.
   std::set<uint64_t> closed_ CURVEFS_GUARDED_BY(mu_);  // The copysets whose session has ever been closed.
+  std::map<uint64_t, net::Address> first_to_try_
+      CURVEFS_GUARDED_BY(mu_);  // For the next client of each copyset.
   CounterSums closed_counters_ CURVEFS_GUARDED_BY(mu_);
   DeferredTask closer_{options_.idle_period, [this] { CloseIdleSessions(); }};
 };

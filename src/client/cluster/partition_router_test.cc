@@ -25,6 +25,20 @@ TEST(PartitionRouter, OpensSessionAfterLostReply) {
   router.Close();
 }
 
+TEST(PartitionRouter, OpensSessionWhenFirstReplicaIsSilent) {
+  FakeServer silent, working;
+  silent.Hang();
+  RouterOptions options;
+  options.client.fs = FsId(1);
+  options.client.timeout = std::chrono::seconds(10);
+  options.routes.partitions = {{.id = PartitionId(0), .copyset = 1}, {.id = PartitionId(1), .copyset = 2}};
+  options.routes.copysets = {{1, {working.address()}}, {2, {silent.address(), working.address()}}};
+  PartitionRouter router(std::move(options));
+  EXPECT_TRUE(router.SessionFor(PartitionId(0)));
+  EXPECT_TRUE(router.SessionFor(PartitionId(1)));
+  router.Close();
+}
+
 class IdleSessionTest : public ::testing::Test {
  protected:
   ~IdleSessionTest() override { router_.Close(); }

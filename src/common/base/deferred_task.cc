@@ -57,6 +57,7 @@ class DeferredTask::Pool {
  private:
   static constexpr Duration kIdleTimeout = std::chrono::seconds(3),
                             kStartRetryDelay = std::chrono::milliseconds(100);
+  static constexpr size_t kMinReserve = 2, kMaxReserve = 16;
 
   struct Worker {
     CondVar wake;
@@ -119,15 +120,33 @@ class DeferredTask::Pool {
       ++searching_;
       return worker;
     }
+    if (!StartWorker()) WakeTimerThreadAt(Now() + kStartRetryDelay);
+    return nullptr;
+  }
+
+  bool StartWorker() CURVEFS_REQUIRES(mu_) {
     const auto worker = std::make_shared<Worker>();
     worker->thread = StartThread("cfs-pool", [this, worker] { RunWorker(worker); });
-    if (worker->thread.joinable()) {
-      ++workers_;
-      ++searching_;
-    } else {
-      WakeTimerThreadAt(Now() + kStartRetryDelay);
+    if (!worker->thread.joinable()) return false;
+    ++workers_;
+    ++searching_;
+    return true;
+  }
+
+  // At the limit on threads, FUSE workers could take all of them, and then wait for a flush that gets none.
+  // Some workers are therefore started in advance, and a task that is already running may not take those.
+  bool HasWorkerBeyondReserve() const CURVEFS_REQUIRES(mu_) {
+    return idle_.size() + searching_ > std::min(kMinReserve + parallel_runs_, kMaxReserve);
+  }
+
+  // Returns false if the worker must exit.
+  bool AwaitClaim(Worker& self) CURVEFS_REQUIRES(mu_) {
+    for (SteadyTime until = Now() + kIdleTimeout; !self.claimed && !stop_;) {
+      if (self.wake.WaitUntil(mu_, until)) continue;
+      if (HasWorkerBeyondReserve()) break;
+      until = idle_.size() > kMinReserve ? Now() + kIdleTimeout : SteadyTime::max();
     }
-    return nullptr;
+    return self.claimed;
   }
 
   void RunTimers() {
@@ -151,10 +170,7 @@ class DeferredTask::Pool {
       --searching_;
       self->claimed = false;
       idle_.push_back(self);
-      for (const SteadyTime until = Now() + kIdleTimeout;
-           !self->claimed && !stop_ && self->wake.WaitUntil(mu_, until);) {
-      }
-    } while (self->claimed);
+    } while (AwaitClaim(*self));
     std::erase(idle_, self);
     std::thread previous = std::exchange(last_exited_, std::move(self->thread));
     --workers_;
@@ -168,14 +184,20 @@ class DeferredTask::Pool {
   void RunTask(DeferredTask& task) CURVEFS_REQUIRES(mu_) {
     CURVEFS_CHECK(searching_ > 0 && task.runs_ < task.max_runs_);
     Dequeue(task);
+    while (task.runs_ > 0 && !HasWorkerBeyondReserve()) {
+      if (StartWorker()) continue;
+      task.due_ = Now() + kStartRetryDelay;
+      return Enqueue(task);
+    }
     task.due_ = SteadyTime::max();
-    ++task.runs_;
+    parallel_runs_ += task.runs_++ > 0;
     --searching_;
     mu_.Unlock();
     task.work_();
     mu_.Lock();
     ++searching_;
-    if (--task.runs_ == 0 && task.stopped_) ended_.NotifyAll();
+    parallel_runs_ -= --task.runs_ > 0;
+    if (task.runs_ == 0 && task.stopped_) ended_.NotifyAll();
     Enqueue(task);
   }
 
@@ -186,6 +208,7 @@ class DeferredTask::Pool {
   SteadyTime timer_wakes_at_ CURVEFS_GUARDED_BY(mu_){};
   std::vector<WorkerPtr> idle_ CURVEFS_GUARDED_BY(mu_);  // A stack, so that surplus workers time out.
   size_t workers_ CURVEFS_GUARDED_BY(mu_) = 0;
+  size_t parallel_runs_ CURVEFS_GUARDED_BY(mu_) = 0;  // The runs in progress, without the first of each task.
   // The workers that are about to look at `ready_`. `ready_.size() <= searching_`, unless a thread has failed
   // to start.
   size_t searching_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -1,6 +1,8 @@
 #include "common/base/deferred_task.h"
 
 #include <gtest/gtest.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
@@ -53,9 +55,28 @@ TEST(DeferredTaskTest, PoolGrowsForBlockedTasksAndThenShrinks) {
   for (int i = 0; i < kTasks; ++i)
     tasks.emplace_back(std::chrono::milliseconds(i % 2), [&] { all_running.arrive_and_wait(); }).Schedule();
   all_running.arrive_and_wait();
-  EXPECT_TRUE(test::Eventually([] { return CountPoolThreads() == 1; }));
+  EXPECT_TRUE(test::Eventually([] { return CountPoolThreads() <= 3; }));
   tasks.clear();
   EXPECT_TRUE(test::Eventually([] { return CountPoolThreads() == 0; }));
+}
+
+void OccupyAllThreadsAndWaitForAnotherTask() {
+  const rlimit limit{.rlim_cur = 20, .rlim_max = 20};
+  if (::setuid(40'000 + static_cast<uid_t>(::getpid() % 20'000)) != 0 ||
+      ::setrlimit(RLIMIT_NPROC, &limit) != 0)
+    ::_exit(2);
+  std::latch flushed(1);
+  DeferredTask flush([&] { flushed.count_down(); });
+  TaskQueue requests(100);
+  for (int i = 0; i < 100; ++i) requests.Post([&] { flushed.wait(); });
+  const bool at_limit = test::Eventually([] { return CountPoolThreads() >= 18; });
+  flush.ScheduleAt(Clock::System().Steady() + std::chrono::milliseconds(50));
+  ::_exit(at_limit && test::Eventually([&] { return requests.idle(); }) ? 0 : 1);
+}
+
+TEST(DeferredTaskDeathTest, ParallelRunsLeaveThreadsForOtherTasksAtTheLimit) {
+  if (::geteuid() != 0) GTEST_SKIP() << "the limit needs a user without other processes";
+  EXPECT_EXIT(OccupyAllThreadsAndWaitForAnotherTask(), ::testing::ExitedWithCode(0), "");
 }
 
 TEST(TaskQueueTest, RunsUpToItsLimitConcurrently) {

@@ -10,10 +10,10 @@
 #include <deque>
 #include <list>
 #include <optional>
+#include <thread>
 
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
-#include "common/base/deferred_task.h"
 #include "common/base/fork_guard.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"
@@ -155,7 +155,7 @@ class Transport::Driver {
   static size_t ReceiveHeader(char* data, size_t size, size_t count, void* running);
 
   size_t Cancel(Batch* batch);
-  void DriveUntilIdle();
+  void Main();
   void StartWaiting();
   void Begin(const Waiting& waiting);
   void SetUp(Running* r);
@@ -173,8 +173,9 @@ class Transport::Driver {
 
   mutable Mutex mu_;                                                    // A leaf in the lock order.
   std::array<std::deque<Waiting>, 3> waiting_ CURVEFS_GUARDED_BY(mu_);  // By Lane.
+  bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
 
-  // Only `task_` uses these.
+  // Only the driver thread uses these.
   std::list<Running> running_;
   std::array<size_t, 3> running_in_ = {};
   std::vector<CURL*> idle_;
@@ -188,7 +189,7 @@ class Transport::Driver {
   std::atomic<bool> given_up_ = false;
   std::atomic<Duration> latency_{};
   std::array<std::atomic<SteadyTime>, 3> fail_fast_until_{};  // By Lane.
-  DeferredTask task_{[this] { DriveUntilIdle(); }};
+  std::thread thread_;
 };
 
 Transport::Driver::Driver(TransportOptions options)
@@ -204,10 +205,19 @@ Transport::Driver::Driver(TransportOptions options)
   for (size_t n : options_.max_in_flight) all += n;
   curl_multi_setopt(multi_, CURLMOPT_MAXCONNECTS, static_cast<long>(all));
   curl_multi_setopt(multi_, CURLMOPT_PIPELINING, CURLPIPE_NOTHING);
+  thread_ = std::thread([this] {
+    ::pthread_setname_np(::pthread_self(), "s3-transport");
+    Main();
+  });
 }
 
 Transport::Driver::~Driver() {
-  task_.Stop();
+  {
+    MutexLock lock(mu_);
+    stop_ = true;
+  }
+  curl_multi_wakeup(multi_);
+  thread_.join();
   CURVEFS_CHECK(running_.empty());
   const ForkGuard guard;
   for (CURL* easy : idle_) curl_easy_cleanup(easy);
@@ -239,7 +249,6 @@ void Transport::Driver::Run(std::span<Exchange* const> exchanges) {
     for (Exchange* e : exchanges) waiting_[static_cast<size_t>(e->lane)].push_back({e, &batch, now});
   }
   curl_multi_wakeup(multi_);
-  task_.FlushNow();
   RelockableMutexLock lock(batch.mu);
   while (batch.left > 0) {
     if (WaitUnlessCancelled(batch.done, batch.mu)) continue;
@@ -268,7 +277,7 @@ size_t Transport::Driver::Cancel(Batch* batch) {
   return removed;
 }
 
-void Transport::Driver::DriveUntilIdle() {
+void Transport::Driver::Main() {
   for (;;) {
     now_ = Now();
     if (up_.limited()) up_.Refill(now_);
@@ -285,19 +294,19 @@ void Transport::Driver::DriveUntilIdle() {
     }
     {
       MutexLock lock(mu_);
+      if (stop_ && running_.empty()) return;
       bool more = false;  // A queued exchange can start.
       for (size_t lane = 0; lane < waiting_.size(); ++lane)
         more |= !waiting_[lane].empty() && running_in_[lane] < options_.max_in_flight[lane];
       if (more) continue;
     }
-    if (running_.empty()) return;
     const auto timeout = std::chrono::ceil<std::chrono::milliseconds>(PollTimeout());
     curl_multi_poll(multi_, nullptr, 0, static_cast<int>(timeout.count()), nullptr);
   }
 }
 
 Duration Transport::Driver::PollTimeout() const {
-  Duration timeout = kMaxPollTimeout;
+  Duration timeout = running_.empty() ? std::chrono::hours(1) : kMaxPollTimeout;
   for (const Running& r : running_) {
     if (r.paused_by != nullptr) continue;
     timeout = std::min({timeout, r.deadline - now_, r.window_began + options_.stall_timeout - now_});

@@ -592,10 +592,12 @@ void Delegations::OnRecall(const proto::LeaseRecall& recall) {
   for (const auto& [inode, delegation] : state_.delegations()) RequestReturn(inode);
 }
 
+// After a loss, the data writer can still be running. It would wait for a new session while the old one waits
+// for it.
 bool Delegations::IsEmpty() {
   const MutexLock lock(mu_);
   return !in_budget_ && state_.delegations().empty() && state_.queue().committed() == state_.queue().last() &&
-         state_.queue().deferred_files() == 0 && !return_all_;
+         state_.queue().deferred_files() == 0 && !return_all_ && data_writer_id_ == std::thread::id();
 }
 
 void Delegations::AddCounters(CounterSums& sums) {

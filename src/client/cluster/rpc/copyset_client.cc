@@ -474,6 +474,11 @@ net::BlockingClient& CopysetClient::server(size_t i) {
   return servers_[i].link->client();
 }
 
+net::Address CopysetClient::presumed_leader() {
+  MutexLock lock(servers_mu_);
+  return servers_[leader_].address;
+}
+
 // Skips servers that are no longer members of the copyset.
 size_t CopysetClient::NextServer(size_t at, size_t* rotation_size) {
   MutexLock lock(servers_mu_);

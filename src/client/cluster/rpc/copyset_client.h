@@ -188,6 +188,7 @@ class CopysetClient {
     }
   }
 
+  net::Address presumed_leader();
   // Returns the id of the current session.
   uint64_t session();
   struct SessionState {
