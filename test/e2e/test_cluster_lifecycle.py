@@ -113,8 +113,20 @@ def test_hosts_with_tls_admit_clients_by_invitation_and_survive_the_loss_of_one(
     retry(lambda: cluster.curvefs("ok-to-stop", "host3", code=1, says="etcd would be left with 1 of 3"), "an MDS leads")
     cluster.curvefs("cluster", "start", cluster.dir, "mds2", code=OPERATION_FAILED, says="host2 is down")
     cluster.start("host2")
+    cluster.kill("etcd2")
+    cluster.start("host2")
+    cluster.wait_until_healthy()
     for command in "stop", "start":
         box.curvefs("server", command, "--dir", cluster.dir / "hosts/host3")
+    address = cluster.processes()["mds3"]["address"]
+    cluster.kill("host3")
+    shutil.rmtree(cluster.dir / "hosts/host3")
+    box.curvefs("cluster", "status", cluster.dir, code=1, says="metaserver3 +lost")
+    for command in ["up", cluster.dir], ["start", cluster.dir, "host3"]:
+        box.curvefs("cluster", *command, code=OPERATION_FAILED, says="host3 has lost its directory")
+    box.curvefs("server", "join", cluster.json("server", "invite")["invitation"], "--dir", cluster.dir / "hosts/host3",
+                "--address", address)
+    assert [server["name"] for server in cluster.json("topology", "list")["servers"]] == ["host1", "host2", "host3"]
     box.curvefs("cat", invitation + "/file", says="text")
     cluster.down()
     wait_until(lambda: not box.running_pids(), "all processes have exited")

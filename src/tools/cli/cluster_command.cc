@@ -87,6 +87,7 @@ Result<int> RunClusterStatus(const DevClusterArgs& args) {
                                               {"PID", "pid"},
                                               {"RESTARTS", "restarts"},
                                               {"ADDRESS", "address"},
+                                              {"HOST", "host"},
                                               {"ROLE", role}});
   PrintResult(args.json, status,
               fmt::format("{}\nlogs:    {}/log\nhealth:  curvefs status --mds {}", table, args.dir,

@@ -284,6 +284,8 @@ Status AwaitRotation(admin::Cluster& cluster, const HostArgs& args) {
 }
 
 Status RunServerRotate(admin::Cluster& cluster, const HostArgs& args) {
+  if (!cluster.options().tls.given())
+    return {Code::kNotSupported, "this cluster does not use TLS, so it has no authority to replace"};
   RETURN_IF_ERROR(server::EditMembership(cluster, "replaced the authority", server::ReplaceAuthorities));
   RETURN_IF_ERROR(AwaitRotation(cluster, args));
   PrintResult(args.json, {{"rotated", true}},

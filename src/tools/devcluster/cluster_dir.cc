@@ -13,7 +13,6 @@
 #include "common/net/authority.h"
 #include "common/net/token.h"
 #include "tools/server/host.h"
-#include "tools/server/membership.h"
 #include "tools/server/ports.h"
 
 namespace curvefs::devcluster {
@@ -83,7 +82,7 @@ Result<std::unique_ptr<File>> LockClusterDir(const std::string& dir) {
               fmt::format("another 'curvefs cluster up {}' is in progress; try again in a moment", dir));
 }
 
-// The hosts share their keys, so a rename publishes all of them at once. Short timeouts make a failover fast.
+// The hosts share their keys, so a rename publishes all of them at once.
 Status EnsureHosts(const ClusterPlan& plan, const std::string& dir) {
   Disk& disk = Disk::Posix();
   const std::string path = dir + kHostsDir, temporary = path + ".tmp";
@@ -92,14 +91,14 @@ Status EnsureHosts(const ClusterPlan& plan, const std::string& dir) {
   std::error_code ignored;
   std::filesystem::remove_all(temporary, ignored);
   RETURN_IF_ERROR(disk.MakeDir(temporary));
+  // Short timeouts make a failover fast. With TLS, other hosts can join, and they have the default timeouts.
+  std::vector<std::string> options;
+  if (!plan.tls) options = {"election-timeout=1s", "lease-time=5s", "periodic-get-time=1s", "get-timeout=3s"};
   std::map<std::string, server::HostOptions> hosts;
   for (uint32_t i = 0; i < kHostCount; ++i) {
     const std::string name = fmt::format("host{}", i + 1);
     hosts[temporary + "/" + name] = {
-        .name = name,
-        .address = fmt::format("127.0.0.1:{}", plan.base + i * server::kPortsPerHost),
-        .options = {"election-timeout=1s", "lease-time=5s", "periodic-get-time=1s", "get-timeout=3s"},
-        .insecure = !plan.tls};
+        .name = name, .address = FounderAddress(plan, i + 1), .options = options, .insecure = !plan.tls};
   }
   RETURN_IF_ERROR(server::InitHostsTogether(hosts));
   RETURN_IF_ERROR(disk.SyncDir(temporary));

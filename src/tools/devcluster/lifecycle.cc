@@ -46,6 +46,7 @@ Result<std::unique_ptr<client::MdsClient>> ConnectToMds(const Layout& layout) {
 // Returns the state that GetClusterStatus shows. A server that its host has not started has the state of the
 // host.
 Result<server::ProcessState> Inspect(const std::string& dir, const Layout& layout, const Server& server) {
+  if (server.lost) return server::ProcessState{.state = "lost"};
   auto states = server::SupervisorStatus(server.supervisor);
   const bool known =
       states && std::ranges::count(*states, server.local_name, &server::ProcessState::name) > 0;
@@ -74,8 +75,20 @@ void AwaitHostReports(const Layout& layout) {
   }
 }
 
+Status LostHostError(const Server& server, const Layout& layout) {
+  return {
+      Code::kNotFound,
+      fmt::format(
+          "{0} has lost its directory {1}; {2}run 'curvefs server remove {0} --mds {3}'", server.host,
+          server.supervisor,
+          layout.tls.given() ? "run 'curvefs server join' with that --dir and its old --address, or " : "",
+          layout.mds)};
+}
+
 // Waits until every server is ready, except those that were killed on purpose.
 Status AwaitClusterReady(const std::string& dir, const Layout& layout, const StartObserver& observer) {
+  if (const auto lost = std::ranges::find_if(layout.servers, &Server::lost); lost != layout.servers.end())
+    return LostHostError(*lost, layout);
   std::vector<Server> waiting = layout.servers;
   for (const SteadyTime begin = Clock::System().Steady(); !waiting.empty(); SleepFor(kPollInterval)) {
     for (auto next = waiting.begin(); next != waiting.end();) {
@@ -105,14 +118,27 @@ Status AwaitClusterReady(const std::string& dir, const Layout& layout, const Sta
 Status CommandProcess(const std::string& dir, const Layout& layout, const std::string& command,
                       const std::string& name) {
   RETURN_IF_ERROR(StatusOnly(server::SupervisorStatus(dir)));
+  std::string running_host;
   for (const Server& server : layout.servers) {
-    if (server.process.name != name) continue;
-    if (server::SupervisorStatus(server.supervisor))
-      return server::CommandSupervisor(server.supervisor, command, server.local_name);
-    return {Code::kNotFound,
-            fmt::format("{0} is down; start it with 'curvefs cluster start {1} {0}'", server.host, dir)};
+    if (server.process.name != name && server.host != name) continue;
+    if (server.lost) return LostHostError(server, layout);
+    const bool runs = server::SupervisorStatus(server.supervisor).has_value();
+    if (server.host != name) {
+      if (runs) return server::CommandSupervisor(server.supervisor, command, server.local_name);
+      return {Code::kNotFound,
+              fmt::format("{0} is down; start it with 'curvefs cluster start {1} {0}'", server.host, dir)};
+    }
+    if (runs) running_host = server.supervisor;
+    // A host that is still starting does not know the process yet.
+    if (runs && command == "start") (void)server::CommandSupervisor(running_host, command, server.local_name);
   }
-  return server::CommandSupervisor(dir, command, name);
+  if (running_host.empty()) return server::CommandSupervisor(dir, command, name);
+  // A host that `curvefs server` has started is not a child of the cluster's supervisor.
+  if (command == "kill") {
+    (void)server::CommandSupervisor(dir, command, name);
+    (void)server::CommandSupervisor(running_host, "crash");
+  }
+  return {};
 }
 
 // The MDS assigns ids in the order of registration, and a metaserver locks its directory after it has

@@ -35,7 +35,7 @@ Status KillProcess(const std::string& dir, const std::string& name);
 Status StartProcess(const std::string& dir, const std::string& name);
 
 // Returns the output of `curvefs cluster status --json`, or kNotFound if the cluster is not running. The
-// state of a process is as in ProcessState, but "ready" or "starting" instead of "running".
+// state of a process is as in ProcessState, but "ready" or "starting" instead of "running", or "lost".
 Result<nlohmann::ordered_json> GetClusterStatus(const std::string& dir);
 
 }  // namespace curvefs::devcluster

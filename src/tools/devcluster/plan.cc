@@ -5,6 +5,7 @@
 
 #include "common/base/format.h"
 #include "tools/server/host.h"
+#include "tools/server/membership.h"
 
 namespace curvefs::devcluster {
 namespace {
@@ -92,14 +93,25 @@ server::HostPlan PlanHost(const ClusterPlan& p, uint32_t n, const std::string& d
   return host;
 }
 
-Status AddHost(const std::string& cluster_dir, uint32_t n, Layout* layout) {
-  const std::string name = fmt::format("host{}", n),
-                    dir = fmt::format("{}{}/{}", cluster_dir, kHostsDir, name);
-  const auto file = server::ReadHostFile(dir);
-  if (!file) return file.error() == Code::kNotFound ? Status() : file.error();
-  ASSIGN_OR_RETURN(const server::HostPlan host, server::PlanHost(dir, *file));
-  const bool first = layout->children.empty();
-  if (first) layout->tls = host.tls;
+void SetConsole(const ProcessPlan& console, const std::string& dir, Layout* layout) {
+  layout->console_url = fmt::format("http://{}/", console.address);
+  layout->console_token_file = dir + server::kConsoleTokenFile;
+}
+
+std::string HostDir(const std::string& cluster_dir, uint32_t n) {
+  return fmt::format("{}{}/host{}", cluster_dir, kHostsDir, n);
+}
+
+// The `file` of a lost host has no membership.
+Status AddHost(const std::string& cluster_dir, uint32_t n, const proto::HostFile& file,
+               proto::Host::Role role, Layout* layout) {
+  const std::string name = fmt::format("host{}", n), dir = HostDir(cluster_dir, n);
+  ASSIGN_OR_RETURN(const server::HostPlan host, server::PlanHost(dir, file));
+  const bool lost = !file.has_membership(), first = !lost && layout->console_url.empty();
+  if (first) {
+    layout->tls = host.tls;
+    SetConsole(host.Process(ProcessKind::kConsole), dir, layout);
+  }
   ProcessPlan service{
       .name = name,
       .kind = ProcessKind::kHost,
@@ -112,10 +124,35 @@ Status AddHost(const std::string& cluster_dir, uint32_t n, Layout* layout) {
     service.ports.insert(service.ports.end(), process.ports.begin(), process.ports.end());
     process.log = service.log;
     if (kind != kConsole) process.name += std::to_string(n);
-    if (kind != kConsole || first) layout->servers.push_back({process, name, dir, local_name});
+    if (kind == kConsole ? first : kind == kMetaserver || role == proto::Host::VOTER)
+      layout->servers.push_back({process, name, dir, local_name, lost});
   }
-  layout->children.push_back(service);
+  if (!lost) layout->children.push_back(service);
   return {};
+}
+
+Result<Layout> ReadHosts(const ClusterPlan& plan, const std::string& dir) {
+  std::map<uint32_t, proto::HostFile> files;
+  proto::Membership newest;
+  for (uint32_t n = 1; n <= kMaxMetaservers; ++n) {
+    const auto file = server::ReadHostFile(HostDir(dir, n));
+    if (!file && file.error() != Code::kNotFound) return Fail(file.error());
+    if (file) files[n] = *file;
+    if (!file && n <= kHostCount) files[n].mutable_host()->set_address(FounderAddress(plan, n));
+    if (file && file->has_membership() && file->membership().version() >= newest.version())
+      newest = file->membership();
+  }
+  if (newest.host().empty())
+    return Fail(Code::kNotFound, fmt::format("{} contains no hosts", dir + kHostsDir));
+  Layout layout;
+  for (const auto& [n, file] : files) {
+    if (const proto::Host* member = server::FindHost(newest, file.host().address()))
+      RETURN_IF_ERROR(AddHost(dir, n, file, member->role(), &layout));
+  }
+  for (const proto::Host& host : newest.host()) {
+    if (host.role() == proto::Host::VOTER) layout.mds += (layout.mds.empty() ? "" : ",") + host.address();
+  }
+  return layout;
 }
 
 }  // namespace
@@ -195,26 +232,20 @@ std::vector<ProcessPlan> PlanProcesses(const ClusterPlan& plan, const std::strin
 }
 
 Result<Layout> ReadLayout(const ClusterPlan& plan, const std::string& dir) {
-  Layout layout{.cluster_name = plan.name};
-  if (plan.hosts) {
-    for (uint32_t n = 1; n <= kHostCount; ++n) RETURN_IF_ERROR(AddHost(dir, n, &layout));
-    if (layout.children.empty())
-      return Fail(Code::kNotFound, fmt::format("{} contains no hosts", dir + kHostsDir));
-  } else {
-    ASSIGN_OR_RETURN(const std::string programs, server::FindServerPrograms());
-    layout.children = PlanProcesses(plan, dir, programs);
-    for (const ProcessPlan& process : layout.children)
-      layout.servers.push_back({process, "", dir, process.name});
-    if (plan.tls) layout.tls = TlsOf(dir, "client");
-  }
-  for (const Server& server : layout.servers) {
-    if (server.process.kind == ProcessKind::kMds)
-      layout.mds += (layout.mds.empty() ? "" : ",") + server.process.address;
-    if (server.process.kind != ProcessKind::kConsole) continue;
-    layout.console_url = fmt::format("http://{}/", server.process.address);
-    layout.console_token_file = server.supervisor + server::kConsoleTokenFile;
-  }
+  if (plan.hosts) return ReadHosts(plan, dir);
+  ASSIGN_OR_RETURN(const std::string programs, server::FindServerPrograms());
+  Layout layout{.children = PlanProcesses(plan, dir, programs),
+                .cluster_name = plan.name,
+                .mds = PlanHost(plan, 1, dir, programs).mds};
+  for (const ProcessPlan& process : layout.children)
+    layout.servers.push_back({process, "", dir, process.name});
+  if (plan.tls) layout.tls = TlsOf(dir, "client");
+  SetConsole(layout.children.back(), dir, &layout);
   return layout;
+}
+
+std::string FounderAddress(const ClusterPlan& plan, uint32_t n) {
+  return LoopbackAddress(static_cast<uint16_t>(plan.base + (n - 1) * server::kPortsPerHost));
 }
 
 }  // namespace curvefs::devcluster

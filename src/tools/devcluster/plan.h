@@ -43,6 +43,7 @@ struct Server {
   std::string host;        // Empty if it is run separately.
   std::string supervisor;  // The directory of its supervisor.
   std::string local_name;  // Its name for that supervisor.
+  bool lost = false;       // Its host is a member of the cluster, but its directory is gone.
 };
 struct Layout {
   std::vector<ProcessPlan> children;  // What the cluster's own supervisor runs.
@@ -52,11 +53,13 @@ struct Layout {
   net::TlsFiles tls;  // For administrative commands.
   std::string console_url, console_token_file;
 };
-// Omits the hosts that have been removed. Returns kNotFound if none is left, or if a program is not
-// installed.
+// Follows the membership as the hosts have last seen it. Returns kNotFound if no host is left, or if a
+// program is not installed.
 Result<Layout> ReadLayout(const ClusterPlan& plan, const std::string& dir);
 
-inline constexpr char kHostsDir[] = "/hosts";  // Relative to DIR. It contains host1, host2 and host3.
+inline constexpr char kHostsDir[] = "/hosts";  // Relative to DIR. It contains host1, host2 and so on.
+// Returns the address of a founding host, from 1 to kHostCount.
+std::string FounderAddress(const ClusterPlan& plan, uint32_t n);
 
 // Appended to the name of an MDS, it names the certificate in DIR/tls that the MDS presents to etcd.
 inline constexpr const char* kEtcdClientSuffix = "-etcd";

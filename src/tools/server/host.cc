@@ -192,7 +192,9 @@ Status EnrollHost(client::MdsClient& mds, const std::string& invitation, const p
   ASSIGN_OR_RETURN(const auto reply, mds.Call<proto::EnrollResponse>("MembershipService/Enroll", request));
   const proto::Host* own = FindHost(reply.membership(), file->host().address());
   if (own == nullptr) return {Code::kCorrupt, "the MDS does not list this host"};
-  file->mutable_host()->set_zone(own->zone());  // A reinstalled host retains its zone.
+  // A reinstalled host retains its name and its zone.
+  file->mutable_host()->set_name(own->name());
+  file->mutable_host()->set_zone(own->zone());
   *file->mutable_membership() = reply.membership();
   file->set_master_key(reply.master_key());
   return {};

@@ -310,6 +310,7 @@ class Supervisor {
       BeginShutdown(command == "restart");
       return std::nullopt;
     }
+    if (command == "crash") ::raise(SIGKILL);
     if (command == "plan") {
       SetPlans(request.value("processes", Json::array()));
       return Json{{"ok", true}};

@@ -35,7 +35,7 @@ Result<std::vector<ProcessState>> SupervisorStatus(const std::string& dir);
 // "kill" sends SIGKILL to the process `name`, which is then not restarted until "start". "start" has no
 // effect on a running process. "down" needs no name. It returns when all processes have exited, and the
 // supervisor has removed its socket and released its lock. "restart" stops all processes in the same way, and
-// then starts them again.
+// then starts them again. "crash" kills the supervisor, and so gets no reply.
 Status CommandSupervisor(const std::string& dir, const std::string& command, const std::string& name = "");
 // Starts the processes that are new, and begins to stop those that are missing from `processes`. A changed
 // command line takes effect at the next start. Their output goes to the supervisor's log.
