@@ -211,6 +211,8 @@ void StartClusterCommands(System& system) {
   add("growth", [](admin::Cluster& cluster) {
     const Status status =
         StatusOnly(admin::UpdateFs(cluster, Deployment::kFsName, {.partitions = os::OneOf({2u, 3u, 4u})}));
+    // A zone counts until its host has been removed, but gets no new replica while the host leaves.
+    if (scenario().Enables("shrinking", 4) && status.message().contains("different zones")) return Status();
     return status == Code::kInvalid ? Status() : status;  // It may have more partitions already.
   });
   // Zones 2 and 3 have one metaserver each, so the copysets lose one or two voters, and then regain them.
