@@ -69,7 +69,8 @@ void OccupyAllThreadsAndWaitForAnotherTask() {
   DeferredTask flush([&] { flushed.count_down(); });
   TaskQueue requests(100);
   for (int i = 0; i < 100; ++i) requests.Post([&] { flushed.wait(); });
-  const bool at_limit = test::Eventually([] { return CountPoolThreads() >= 18; });
+  const bool at_limit =
+      test::Eventually([] { return CountPoolThreads() >= 15; });  // A sanitizer has threads too.
   flush.ScheduleAt(Clock::System().Steady() + std::chrono::milliseconds(50));
   ::_exit(at_limit && test::Eventually([&] { return requests.idle(); }) ? 0 : 1);
 }
