@@ -17,6 +17,16 @@ bool IsObsolete(const Operator& op, const CopysetView& copyset, const ClusterVie
   return view.IsOnline(op.remove) && !view.HostOf(op.remove).retired;
 }
 
+// The last command of an abandoned operator can add its learner after the next operator has chosen the same
+// metaserver. That metaserver then refuses to create a second replica.
+bool TargetIsOccupied(const Operator& op, const CopysetView& copyset) {
+  return op.add != 0 && copyset.FindMember(op.add) == nullptr &&
+         std::ranges::any_of(copyset.members, [&](const Member& member) {
+           return member.replica != op.remove &&
+                  MetaserverOfReplica(member.replica) == MetaserverOfReplica(op.add);
+         });
+}
+
 // Returns true if a healthy replica must stay because its replacement is not online.
 bool IsNeeded(uint64_t replica, const Operator& op, const ClusterView& view) {
   return op.add != 0 && !view.IsOnline(op.add) && view.IsOnline(replica);
@@ -113,6 +123,8 @@ void Schedule::RemoveFinishedOperators(const ClusterView& view, SteadyTime now, 
       reason = "done";
     } else if (IsObsolete(op, copyset->second, view)) {
       reason = "the metaserver is back online";
+    } else if (TargetIsOccupied(op, copyset->second)) {
+      reason = "another replica has joined on that metaserver";
     } else if (op.lead != 0 && !view.IsOnline(ReplicaId(0, op.lead))) {
       reason = "the new leader's metaserver is silent";
     } else if (failed = TargetFailed(op, copyset->second, view); failed) {

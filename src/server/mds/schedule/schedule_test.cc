@@ -457,6 +457,22 @@ TEST(Schedule, BacksOffFromMetaserverThatDoesNotRemainLeader) {
   }
 }
 
+TEST(Schedule, ContinuesGrowthWhenLearnerOfEarlierOperatorJoinsAtTheTarget) {
+  Schedule schedule({});
+  ClusterView view;
+  for (uint32_t id = 1; id <= 3; ++id)
+    view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
+  CopysetView& copyset = view.copysets[7] = {7, 1, {{1, false}}, 1, {1}};
+  const auto next_target = [&] {
+    schedule.Tick(view, {}, [] { return 2; });
+    return MetaserverOfReplica(schedule.operators().at(7).add);
+  };
+  const uint32_t target = next_target();
+  copyset.members.push_back({ReplicaId(1, target), true});
+  copyset.present.push_back(ReplicaId(1, target));
+  EXPECT_NE(next_target(), target);
+}
+
 TEST(Schedule, AbandonsOperatorAfterTimeoutAndRetriesLater) {
   ScheduleOptions options;
   Schedule schedule(options);
