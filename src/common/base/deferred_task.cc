@@ -1,5 +1,6 @@
 #include "common/base/deferred_task.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <openssl/crypto.h>
 #include <pthread.h>
 #include <signal.h>
@@ -21,9 +22,7 @@ class DeferredTask::Pool {
  public:
   static std::shared_ptr<Pool> OfProcess();
 
-  Pool() : timer_thread_(StartThread("cfs-timer", [this] { RunTimers(); })) {
-    CURVEFS_CHECK(timer_thread_.joinable());
-  }
+  Pool() : timer_thread_(StartThread("cfs-timer", [this] { RunTimers(); })) {}
 
   ~Pool() {
     RelockableMutexLock lock(mu_);
@@ -68,25 +67,18 @@ class DeferredTask::Pool {
 
   static SteadyTime Now() { return Clock::System().Steady(); }
 
-  // The result is not joinable if the process has reached a limit.
+  // Throws std::system_error if the process has reached a limit.
   static std::thread StartThread(const char* name, std::function<void()> body) {
     sigset_t blocked, before;
     ::sigfillset(&blocked);
     for (const int signal : {SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP})
       ::sigdelset(&blocked, signal);
     ::pthread_sigmask(SIG_SETMASK, &blocked, &before);
-    std::thread thread;
-    try {
-      thread = std::thread([name, body = std::move(body)] {
-        ::pthread_setname_np(::pthread_self(), name);
-        body();
-      });
-    } catch (const std::system_error& error) {
-      LogWarning("failed to start a thread, so requests may wait; raise the limit on tasks",
-                 {{"error", error.what()}});
-    }
-    ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
-    return thread;
+    const absl::Cleanup restore = [&] { ::pthread_sigmask(SIG_SETMASK, &before, nullptr); };
+    return std::thread([name, body = std::move(body)] {
+      ::pthread_setname_np(::pthread_self(), name);
+      body();
+    });
   }
 
   void Dequeue(DeferredTask& task) CURVEFS_REQUIRES(mu_) {
@@ -126,8 +118,13 @@ class DeferredTask::Pool {
 
   bool StartWorker() CURVEFS_REQUIRES(mu_) {
     const auto worker = std::make_shared<Worker>();
-    worker->thread = StartThread("cfs-pool", [this, worker] { RunWorker(worker); });
-    if (!worker->thread.joinable()) return false;
+    try {
+      worker->thread = StartThread("cfs-pool", [this, worker] { RunWorker(worker); });
+    } catch (const std::system_error& error) {
+      LogWarning("failed to start a thread, so requests may wait; raise the limit on tasks",
+                 {{"error", error.what()}});
+      return false;
+    }
     ++workers_;
     ++searching_;
     return true;
