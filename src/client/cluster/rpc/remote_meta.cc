@@ -286,8 +286,11 @@ Result<meta::Inode> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
   request.set_open_order(creating.order);
   ASSIGN_OR_RETURN(const meta::Inode created, InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(
                                                   MetaCall::kCreateInode, std::move(request))));
-  RETURN_IF_ERROR(open_.Created(creating, created.id));
-  return created;
+  const Status opened = open_.Created(creating, created.id);
+  if (opened.ok()) return created;
+  open_.Close(created.id);
+  // The leader changed during the request, and the new one does not keep the inode. Nothing refers to it yet.
+  return opened.code() == Code::kStale ? Reserve(partition, mode) : Fail(opened);
 }
 
 Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
