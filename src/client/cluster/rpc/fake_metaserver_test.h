@@ -80,6 +80,11 @@ class FakeServer {
     MutexLock lock(mu_);
     loses_open_reply_ = true;
   }
+  // Makes the client retry its OpenInode requests, as an election does.
+  void RefuseOpens(bool refuse) {
+    MutexLock lock(mu_);
+    refuses_opens_ = refuse;
+  }
   // Stops replying to any request.
   void Hang() {
     MutexLock lock(mu_);
@@ -119,7 +124,7 @@ class FakeServer {
         response.add_status(proto::OK);
         response.add_inode()->set_inode_id(inode);
       }
-      return reply(response.SerializeAsString());
+      return reply(refuses_opens_ ? Failure(Code::kUnavailable) : response.SerializeAsString());
     }
     if (call == proto::MetaCall::kCloseInode) {
       Note<proto::CloseInodeRequest>(call, request.bytes);
@@ -172,6 +177,7 @@ class FakeServer {
   std::function<void()> hook_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool hangs_ CURVEFS_GUARDED_BY(mu_) = false;
+  bool refuses_opens_ CURVEFS_GUARDED_BY(mu_) = false;
   bool loses_open_reply_ CURVEFS_GUARDED_BY(mu_) = false;
   std::thread thread_;
 };

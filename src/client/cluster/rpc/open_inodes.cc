@@ -225,8 +225,10 @@ Status OpenInodes::Created(const Creating& creating, InodeId inode) {
     entry.reported = true;
     entry.confirmed = entry.confirmed || replays_ == creating.round;
     if (entry.confirmed) return {};
+    entry.inherited = true;
   }
   auto opened = SendOpen(inode);
+  if (!opened) Close(inode);
   return StatusOnly(opened);
 }
 
@@ -345,6 +347,14 @@ Status OpenInodes::Replay() {
     failure = sent;
     LogWarning("failed to replay open inodes to the new leader",
                {{"copyset", copyset_.copyset()}, {"error", failure}});
+  }
+  // While the replay pauses between two attempts, a close can reach the new leader, which ignores it. The
+  // replay then opens the inode, and only a second close lets the leader purge it.
+  MutexLock lock(mu_);
+  for (const auto& [inode, watched] : inodes) {
+    if (std::exchange(open_[inode].reported, true)) continue;
+    closed_.push_back(inode);
+    close_task_.Schedule();
   }
   return failure;
 }

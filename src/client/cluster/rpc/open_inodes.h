@@ -43,7 +43,7 @@ class OpenInodes {
   void Close(InodeId inode);
 
   // For a request that creates and opens an inode, call BeginCreate(), send its `order` with the request, and
-  // then call Created(), which counts one open.
+  // then call Created(), which counts one open unless it fails.
   struct Creating {
     uint64_t order = 0;
     uint64_t round = 0;
@@ -85,7 +85,7 @@ class OpenInodes {
     uint64_t count = 0;      // Zero means closed, but not reported as closed yet.
     bool reported = false;   // The leader may consider it open.
     bool confirmed = false;  // The leader has confirmed that it is open.
-    bool inherited = false;  // An earlier session had it open.
+    bool inherited = false;  // It was open in an earlier session, or under an earlier leader.
     bool watched = false, watch_confirmed = false;
     bool NeedsReport() const { return count > 0 && (!confirmed || watched != watch_confirmed); }
   };

@@ -89,6 +89,27 @@ TEST(OpenInodes, ReplayIncludesLingeringInodes) {
   EXPECT_EQ(f.InodesOf(MetaCall::kOpenInode), (std::vector<uint64_t>{5, 6, 5, 6}));
 }
 
+TEST(OpenInodes, RepeatsCloseThatHasOvertakenReplay) {
+  Fixture f(0ms);
+  ASSERT_TRUE(f.inodes->Open(kOpenFile));
+  f.server.RefuseOpens(true);
+  std::jthread replay([&] { EXPECT_TRUE(f.inodes->Replay().ok()); });
+  f.Await(MetaCall::kOpenInode, 2);
+  f.inodes->Close(kOpenFile);
+  f.Await(MetaCall::kCloseInode, 1);
+  f.server.RefuseOpens(false);
+  replay.join();
+  EXPECT_TRUE(test::Eventually([&] { return f.server.Requests().back().call == MetaCall::kCloseInode; }));
+}
+
+TEST(OpenInodes, ReplaysCreatedInodeThatReplayHasMissed) {
+  Fixture f(1h);
+  const OpenInodes::Creating creating = f.inodes->BeginCreate();
+  ASSERT_TRUE(f.inodes->Replay().ok());
+  ASSERT_TRUE(f.inodes->Created(creating, kOpenFile).ok());
+  EXPECT_TRUE(f.server.Requests().back().replay) << "the inode may have no name";
+}
+
 // A new leader accepts an unlinked inode only in a replay.
 TEST(OpenInodes, InheritedInodeSurvivesFailoverBeforeItIsOpened) {
   Fixture f(1h);

@@ -18,6 +18,7 @@ namespace {
 constexpr size_t kFullPageBytes = 512 << 10;
 constexpr uint32_t kMaxPageEntries = 10'000;
 constexpr size_t kMaxInodesPerRequest = 1'000;
+constexpr int kMaxCreateAttempts = 10;
 // Chunk records are fetched for aligned ranges of this many bytes of a file. A file that changes often gets
 // the smaller range, because its cached records are soon recalled.
 constexpr uint64_t kRecordFetchBytes = 16 << 20;
@@ -277,20 +278,26 @@ Status RemoteMeta::FetchInodes(std::span<meta::DirEntry* const> entries) {
   return {};
 }
 
+// If the old leader creates the inode and the replay to the new one finishes before the reply arrives, the
+// new leader may purge the inode. Nothing refers to it yet, so another one can take its place.
+Result<meta::Inode> RemoteMeta::CreateUnnamed(proto::CreateInodeRequest request) {
+  for (int attempt = 1;; ++attempt) {
+    const OpenInodes::Creating creating = open_.BeginCreate();
+    request.set_open_order(creating.order);
+    ASSIGN_OR_RETURN(const meta::Inode created,
+                     InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(MetaCall::kCreateInode, request)));
+    const Status opened = open_.Created(creating, created.id);
+    if (opened.ok()) return created;
+    if (opened.code() != Code::kStale || attempt == kMaxCreateAttempts) return Fail(opened);
+  }
+}
+
 Result<meta::Inode> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
-  const OpenInodes::Creating creating = open_.BeginCreate();
   proto::CreateInodeRequest request;
   request.mutable_header()->set_partition_id(partition.value);
   request.set_mode(mode & S_IFMT);
   request.set_reserve(true);
-  request.set_open_order(creating.order);
-  ASSIGN_OR_RETURN(const meta::Inode created, InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(
-                                                  MetaCall::kCreateInode, std::move(request))));
-  const Status opened = open_.Created(creating, created.id);
-  if (opened.ok()) return created;
-  open_.Close(created.id);
-  // The leader changed during the request, and the new one does not keep the inode. Nothing refers to it yet.
-  return opened.code() == Code::kStale ? Reserve(partition, mode) : Fail(opened);
+  return CreateUnnamed(std::move(request));
 }
 
 Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
@@ -661,20 +668,16 @@ Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {
     return *std::move(delegated);
   }
   const LeaseCache::MutationGuard bypass_cache(leases(), {in.parent});
-  const OpenInodes::Creating creating = open_.BeginCreate();
-  Result<meta::Inode> created = Fail(Code::kInvalid);
   if (in.name.empty()) {
     proto::CreateInodeRequest request;
     proto::EncodeNewInode(in, &request);
-    request.set_open_order(creating.order);
-    created =
-        InodeOf(copyset_.Mutate<proto::CreateInodeResponse>(MetaCall::kCreateInode, std::move(request)));
-  } else {
-    proto::CreateRequest request;
-    proto::OpRpc<meta::CreateOp>::EncodeRequest(in, &request);
-    request.set_open_order(creating.order);
-    created = InodeOf(copyset_.Mutate<proto::CreateResponse>(MetaCall::kCreate, std::move(request)));
+    return CreateUnnamed(std::move(request));
   }
+  const OpenInodes::Creating creating = open_.BeginCreate();
+  proto::CreateRequest request;
+  proto::OpRpc<meta::CreateOp>::EncodeRequest(in, &request);
+  request.set_open_order(creating.order);
+  auto created = InodeOf(copyset_.Mutate<proto::CreateResponse>(MetaCall::kCreate, std::move(request)));
   if (created) RETURN_IF_ERROR(open_.Created(creating, created->id));
   return created;
 }

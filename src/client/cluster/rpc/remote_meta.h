@@ -186,6 +186,7 @@ class RemoteMeta final {
   std::optional<Result<meta::Inode>> DelegatedInode(InodeId inode);
   std::optional<Result<meta::Inode>> CachedInode(InodeId inode);
   std::optional<Result<meta::Inode>> LookupCached(InodeId parent, std::string_view name, InodeId* remote);
+  Result<meta::Inode> CreateUnnamed(proto::CreateInodeRequest request);
   bool Prefetch(InodeId dir);
   Status CommitCreation(InodeId inode);
   bool HasNoXattrs(InodeId inode);
