@@ -131,7 +131,7 @@ class PartitionRouter {
   // Sharded by copyset. Held during one attempt to open a session, and while one closes. Acquired before
   // `mu_`.
   std::array<Mutex, 64> open_mu_;
-  Mutex mu_;  // Acquired before the mutex of a LeaseCache.
+  Mutex mu_;  // Acquired before the mutex of an InodeTable.
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
   DeferredDataHandler data_handler_ CURVEFS_GUARDED_BY(mu_);
   Routes routes_ CURVEFS_GUARDED_BY(mu_);

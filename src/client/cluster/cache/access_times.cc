@@ -9,7 +9,7 @@
 namespace curvefs::client {
 namespace {
 
-constexpr size_t kMaxUpdatesPerRequest = 2'000;  // The server's limit per request.
+constexpr int kMaxUpdatesPerRequest = 2'000;  // The server's limit per request.
 constexpr Duration kFinishTimeout = std::chrono::seconds(2);
 
 }  // namespace
@@ -19,10 +19,11 @@ AccessTimes::AccessTimes(CopysetClient& copyset, Duration delay)
 
 void AccessTimes::Note(InodeId inode, Timestamp time) {
   MutexLock lock(mu_);
-  Timestamp& noted = pending_[inode];
-  noted = std::max(noted, time);
+  std::optional<Timestamp>& noted = table_.FindOrAdd(inode).unsent_atime;
+  if (!noted) queue_.push_back(inode);
+  noted = std::max(noted.value_or(time), time);
   any_ = true;
-  if (pending_.size() >= kMaxUpdatesPerRequest) {
+  if (queue_.size() >= kMaxUpdatesPerRequest) {
     send_task_.FlushNow();
   } else {
     send_task_.Schedule();
@@ -32,16 +33,14 @@ void AccessTimes::Note(InodeId inode, Timestamp time) {
 void AccessTimes::Apply(meta::Inode* inode) {
   if (!any_.load(std::memory_order_relaxed)) return;
   MutexLock lock(mu_);
-  for (const Times* times : {&pending_, &in_flight_})
-    if (auto it = times->find(inode->id); it != times->end())
-      inode->atime = std::max(inode->atime, it->second);
+  table_.Get(inode->id).ApplyAccessTime(inode);
 }
 
 void AccessTimes::Forget(InodeId inode) {
   if (!any_.load(std::memory_order_relaxed)) return;
   MutexLock lock(mu_);
-  pending_.erase(inode);
-  while (in_flight_.contains(inode) && WaitUnlessCancelled(sent_, mu_)) {
+  table_.Update(inode, [](CachedInode& entry) { entry.unsent_atime.reset(); });
+  while (table_.Get(inode).sent_atime && WaitUnlessCancelled(sent_, mu_)) {
   }
 }
 
@@ -52,29 +51,30 @@ void AccessTimes::Finish() {
 
 // A zero `timeout` selects the CopysetClient's.
 void AccessTimes::Send(Duration timeout) {
-  const MutexLock one(send_mu_);
+  RelockableMutexLock lock(mu_);
   for (;;) {
     proto::TouchInodesRequest request;
-    {
-      MutexLock lock(mu_);
-      while (!pending_.empty() && in_flight_.size() < kMaxUpdatesPerRequest)
-        in_flight_.insert(pending_.extract(pending_.begin()));
-      any_ = !in_flight_.empty();
-      if (in_flight_.empty()) return;
-      for (const auto& [inode, time] : in_flight_) {
-        auto* touched = request.add_touched();
-        touched->set_inode_id(inode.value);
-        touched->set_atime_ns(time.ns);
-      }
+    for (; !queue_.empty() && request.touched_size() < kMaxUpdatesPerRequest; queue_.pop_front()) {
+      CachedInode* entry = table_.Find(queue_.front());
+      if (entry == nullptr || !entry->unsent_atime) continue;
+      CURVEFS_CHECK(!entry->sent_atime);
+      std::swap(entry->sent_atime, entry->unsent_atime);
+      auto* touched = request.add_touched();
+      touched->set_inode_id(queue_.front().value);
+      touched->set_atime_ns(entry->sent_atime->ns);
     }
-    const auto response = copyset_.Mutate<proto::TouchInodesResponse>(proto::MetaCall::kTouchInodes,
-                                                                      std::move(request), timeout);
+    any_ = !request.touched().empty();
+    if (!any_) return;
+    lock.Unlock();
+    const auto response =
+        copyset_.Mutate<proto::TouchInodesResponse>(proto::MetaCall::kTouchInodes, request, timeout);
     if (!response) {
       LogWarning("failed to update access times; the updates are lost",
                  {{"copyset", copyset_.copyset()}, {"error", response.error()}});
     }
-    MutexLock lock(mu_);
-    in_flight_.clear();
+    lock.Lock();
+    for (const auto& touched : request.touched())
+      table_.Update(InodeId(touched.inode_id()), [](CachedInode& entry) { entry.sent_atime.reset(); });
     sent_.NotifyAll();
   }
 }

@@ -4,7 +4,7 @@
 #pragma once
 
 #include <atomic>
-#include <unordered_map>
+#include <deque>
 
 #include "client/cluster/rpc/copyset_client.h"
 #include "common/base/clock.h"
@@ -30,23 +30,18 @@ class AccessTimes {
   // Cancels the inode's pending update, and waits for one in flight. Call before setting the access time
   // explicitly.
   void Forget(InodeId inode);
-  // Sends all pending updates.
-  void Flush() { Send(Duration()); }
-  // Like Flush(), with a short timeout, and stops the background task. Used at unmount.
+  // Stops the background task, and sends all pending updates with a short timeout. Used at unmount.
   void Finish();
-  bool IsEmpty() const { return !any_; }  // No update is pending or in flight.
 
  private:
-  using Times = std::unordered_map<InodeId, Timestamp>;
   void Send(Duration timeout);
 
   CopysetClient& copyset_;
-  std::atomic<bool> any_{false};  // Either of the two maps is non-empty.
-  Mutex mu_;
+  InodeTable& table_ = copyset_.inodes();
+  Mutex& mu_ = table_.mu;
+  std::atomic<bool> any_{false};  // An update may be pending or in flight.
   CondVar sent_;
-  Times pending_ CURVEFS_GUARDED_BY(mu_);
-  Times in_flight_ CURVEFS_GUARDED_BY(mu_);  // The updates of the call in flight.
-  Mutex send_mu_;                            // Serializes Send(). Acquired before `mu_`.
+  std::deque<InodeId> queue_ CURVEFS_GUARDED_BY(mu_);  // Includes all inodes with an unsent time.
   DeferredTask send_task_;
 };
 

@@ -54,7 +54,7 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
   if (ticket.sequence < floor_ || (lost != disconnects_.end() && lost->second != attempt.connection)) return;
   const SteadyTime until = attempt.sent + std::chrono::microseconds(header.lease_us());
   if (epoch_ != header.lease_epoch() || server_ != attempt.server) {
-    DropLease();
+    ClearLocked();
     epoch_ = header.lease_epoch();
     server_ = attempt.server;
     until_ = until;
@@ -65,10 +65,10 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
                                                  header.busy_inode_id().end());
   auto busy = [&](InodeId inode) { return busy_inodes.contains(inode.value); };
   const auto cache_inode = [&](const meta::Inode& inode) CURVEFS_REQUIRES(mu_) {
-    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) inodes_[inode.id] = {inode};
+    if (SlotOf(inode_slots_, inode.id) <= ticket.sequence && !busy(inode.id)) PutInode({inode});
   };
   const auto names_of = [&](InodeId dir) CURVEFS_REQUIRES(mu_) {
-    return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? &directories_[dir] : nullptr;
+    return SlotOf(name_slots_, dir) <= ticket.sequence && !busy(dir) ? AddDirectory(dir) : nullptr;
   };
   for (const meta::Inode& inode : facts.inodes) cache_inode(inode);
   for (const Name& name : facts.names) {
@@ -91,8 +91,23 @@ void LeaseCache::Insert(const Ticket& ticket, const Attempt& attempt, const prot
   ChargeBudget();
 }
 
+void LeaseCache::PutInode(LeasedAttributes attributes) {
+  const InodeId inode = attributes.inode.id;
+  CachedInode& entry = table_.FindOrAdd(inode);
+  entry.Lease(std::move(attributes));
+  if (entry.HasLeasedState()) leased_.insert(inode);
+}
+
+LeaseCache::Directory* LeaseCache::AddDirectory(InodeId dir) {
+  std::unique_ptr<Directory>& directory = table_.FindOrAdd(dir).records.directory;
+  if (!directory) directory = std::make_unique<Directory>();
+  leased_.insert(dir);
+  return directory.get();
+}
+
 void LeaseCache::PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) {
-  auto& cached = extents_[inode];
+  leased_.insert(inode);
+  auto& cached = table_.FindOrAdd(inode).records.extents;
   std::erase_if(cached, [&](const auto& old) CURVEFS_REQUIRES(mu_) {
     if (old->begin < extents->begin || old->end > extents->end) return false;
     records_ -= SizeOf(*old);
@@ -105,9 +120,9 @@ void LeaseCache::PutExtents(InodeId inode, const std::shared_ptr<const Extents>&
 std::shared_ptr<const LeaseCache::Extents> LeaseCache::FindExtents(InodeId inode, uint64_t begin,
                                                                    uint64_t end) {
   MutexLock lock(mu_);
-  auto it = extents_.find(inode);
-  if (it == extents_.end() || !Usable(inode)) return nullptr;
-  for (const auto& cached : it->second) {
+  const CachedInode& entry = table_.Get(inode);
+  if (!Usable(entry)) return nullptr;
+  for (const auto& cached : entry.records.extents) {
     if (cached->begin <= begin && end <= cached->end) return cached;
   }
   return nullptr;
@@ -115,20 +130,26 @@ std::shared_ptr<const LeaseCache::Extents> LeaseCache::FindExtents(InodeId inode
 
 std::shared_ptr<const LeaseCache::Page> LeaseCache::PageAfter(InodeId dir, uint64_t cookie) {
   MutexLock lock(mu_);
-  auto it = directories_.find(dir);
-  if (it == directories_.end() || !Usable(dir)) return nullptr;
-  for (const auto& page : it->second.pages) {
+  const Directory* directory = UsableDirectory(dir);
+  if (directory == nullptr) return nullptr;
+  for (const auto& page : directory->pages) {
     if (page->after > cookie) continue;
     if (page->last || (!page->entries.empty() && cookie < page->entries.back().cookie)) return page;
   }
   return nullptr;
 }
 
-bool LeaseCache::Usable(InodeId inode, SteadyTime until) const {
-  return paused_ == 0 && clock_.Steady() < std::min(until, until_) && !mutating_.contains(inode);
+bool LeaseCache::Usable(const CachedInode& entry) const {
+  return paused_ == 0 && entry.mutations == 0 && clock_.Steady() < until_;
 }
 
-bool LeaseCache::ShouldRenew() {
+const LeaseCache::Directory* LeaseCache::UsableDirectory(InodeId dir) const {
+  const CachedInode& entry = table_.Get(dir);
+  return Usable(entry) ? entry.records.directory.get() : nullptr;
+}
+
+bool LeaseCache::NeedsRenewal() {
+  mu_.AssertHeld();
   const SteadyTime now = clock_.Steady();
   if (until_ - now > kRenewBefore || now < renew_at_) return false;
   const bool futile = now - renew_at_ < kLongestPause;  // The last renewal did not gain enough time.
@@ -139,23 +160,22 @@ bool LeaseCache::ShouldRenew() {
 
 std::optional<meta::Inode> LeaseCache::Inode(InodeId inode) {
   MutexLock lock(mu_);
-  auto it = inodes_.find(inode);
-  if (it == inodes_.end() || !Usable(inode, it->second.until) || ShouldRenew()) {
-    ++counters_.misses;
-    return std::nullopt;
-  }
-  ++counters_.hits;
-  return it->second;
+  return InodeLocked(table_.Get(inode));
+}
+
+std::optional<meta::Inode> LeaseCache::InodeLocked(const CachedInode& entry) {
+  mu_.AssertHeld();
+  const bool hit = Remaining(entry) > Duration() && !NeedsRenewal();
+  ++(hit ? counters_.hits : counters_.misses);
+  return hit ? std::optional(entry.leased()->inode) : std::nullopt;
 }
 
 std::optional<LeaseCache::Found> LeaseCache::Lookup(InodeId dir, std::string_view name) {
   MutexLock lock(mu_);
-  auto it = directories_.find(dir);
-  if (it == directories_.end() || !Usable(dir)) return std::nullopt;
-  auto entry = it->second.names.find(name);
-  if (entry != it->second.names.end()) return entry->second;
-  if (!it->second.complete) return std::nullopt;
-  return Found{};
+  const Directory* directory = UsableDirectory(dir);
+  if (directory == nullptr) return std::nullopt;
+  if (const auto entry = directory->names.find(name); entry != directory->names.end()) return entry->second;
+  return directory->complete ? std::optional(Found()) : std::nullopt;
 }
 
 void LeaseCache::PutName(Directory* directory, std::string_view name, const Found& cached) {
@@ -175,20 +195,18 @@ void LeaseCache::PutPage(Directory* directory, const std::shared_ptr<const Page>
 
 void LeaseCache::Drop(InodeId inode) {
   SlotOf(inode_slots_, inode) = sequence_;
-  inodes_.erase(inode);
-  DropExtents(inode);
-}
-
-void LeaseCache::DropExtents(InodeId inode) {
-  auto it = extents_.find(inode);
-  if (it == extents_.end()) return;
-  constexpr size_t kFew = 32, kMaxChurn = 256;
-  for (const auto& content : it->second) {
-    const size_t size = SizeOf(*content);
-    records_ -= size;
-    if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMaxChurn));
-  }
-  extents_.erase(it);
+  if (!leased_.contains(inode)) return;
+  table_.Update(inode, [&](CachedInode& entry) {
+    mu_.AssertHeld();
+    constexpr size_t kFew = 32, kMaxChurn = 256;
+    entry.Recall();
+    for (const auto& extents : std::exchange(entry.records.extents, {})) {
+      const size_t size = SizeOf(*extents);
+      records_ -= size;
+      if (size > kFew) SlotOf(churn_, inode) = std::max(SlotOf(churn_, inode), std::min(size / 8, kMaxChurn));
+    }
+    if (!entry.HasLeasedState()) leased_.erase(inode);
+  });
 }
 
 bool LeaseCache::ExtentsChurn(InodeId inode) {
@@ -199,20 +217,22 @@ bool LeaseCache::ExtentsChurn(InodeId inode) {
 
 void LeaseCache::DropNames(InodeId dir) {
   SlotOf(name_slots_, dir) = sequence_;
-  auto it = directories_.find(dir);
-  if (it == directories_.end()) return;
-  DropPages(&it->second);
-  names_ -= it->second.names.size();
-  directories_.erase(it);
+  if (!table_.Get(dir).records.directory) return;
+  table_.Update(dir, [&](CachedInode& entry) {
+    mu_.AssertHeld();
+    DropPages(entry.records.directory.get());
+    names_ -= std::exchange(entry.records.directory, nullptr)->names.size();
+    if (!entry.HasLeasedState()) leased_.erase(dir);
+  });
 }
 
 void LeaseCache::DropName(InodeId dir, const std::string& name) {
   SlotOf(name_slots_, dir) = sequence_;
-  const auto it = directories_.find(dir);
-  if (it == directories_.end()) return;
-  DropPages(&it->second);
-  names_ -= it->second.names.erase(name);
-  it->second.complete = false;
+  Directory* directory = table_.Get(dir).records.directory.get();
+  if (directory == nullptr) return;
+  DropPages(directory);
+  names_ -= directory->names.erase(name);
+  directory->complete = false;
 }
 
 void LeaseCache::DropPages(Directory* directory) {
@@ -222,10 +242,8 @@ void LeaseCache::DropPages(Directory* directory) {
 
 Duration LeaseCache::RemainingTtl(const meta::Inode& inode) const {
   MutexLock lock(mu_);
-  const auto cached = inodes_.find(inode.id);
-  const bool holds = cached != inodes_.end() && Usable(inode.id, cached->second.until) &&
-                     ShowsTheSame(cached->second, inode);
-  return holds ? std::min(until_, cached->second.until) - clock_.Steady() : Duration();
+  const CachedInode& entry = table_.Get(inode.id);
+  return entry.leased() && ShowsTheSame(entry.leased()->inode, inode) ? Remaining(entry) : Duration();
 }
 
 void LeaseCache::Watch(AttributeWatcher watcher) {
@@ -238,39 +256,32 @@ void LeaseCache::NotifyWatcher(const std::vector<InodeId>& changed) {
   if (watcher_.changed) watcher_.changed(changed);
 }
 
-std::optional<meta::Inode> LeaseCache::Peek(InodeId inode) const {
-  MutexLock lock(mu_);
-  const auto it = inodes_.find(inode);
-  return it == inodes_.end() ? std::nullopt : std::optional<meta::Inode>(it->second);
-}
-
 Duration LeaseCache::RemainingNameTtl(InodeId dir, std::string_view name, InodeId inode) const {
   MutexLock lock(mu_);
-  const auto directory = directories_.find(dir);
-  if (directory == directories_.end() || !Usable(dir)) return {};
-  const auto entry = directory->second.names.find(name);
-  if (entry == directory->second.names.end() || entry->second.inode != inode) return {};
-  return until_ - clock_.Steady();
+  const Directory* directory = UsableDirectory(dir);
+  if (directory == nullptr) return {};
+  const auto entry = directory->names.find(name);
+  return entry != directory->names.end() && entry->second.inode == inode ? Remaining() : Duration();
 }
 
 Duration LeaseCache::Remaining() const {
-  MutexLock lock(mu_);
+  mu_.AssertHeld();
   return std::max(until_ - clock_.Steady(), Duration());
 }
 
-bool LeaseCache::NeedsRenewal() {
-  MutexLock lock(mu_);
-  return ShouldRenew();
+Duration LeaseCache::Remaining(const CachedInode& entry) const {
+  mu_.AssertHeld();
+  if (!entry.leased() || entry.mutations > 0 || paused_ > 0) return {};
+  return std::max(std::min(until_, entry.leased()->until) - clock_.Steady(), Duration());
 }
 
 void LeaseCache::NotifyChanged(const std::vector<InodeId>& inodes) {
-  if (inodes.empty()) return;
-  MutexLock lock(mu_);
-  NotifyWatcher(inodes);
+  mu_.AssertHeld();
+  if (!inodes.empty()) NotifyWatcher(inodes);
 }
 
 void LeaseCache::Invalidate(const std::vector<InodeId>& inodes) {
-  MutexLock lock(mu_);
+  mu_.AssertHeld();
   ++sequence_;
   for (const InodeId inode : inodes) {
     Drop(inode);
@@ -298,7 +309,7 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   MutexLock lock(mu_);
   ++sequence_;
   ++counters_.recalls;
-  if (recall.all()) return DropLease();
+  if (recall.all()) return ClearLocked();
   const bool current = epoch_ != 0 && recall.lease_epoch() == epoch_;
   std::vector<InodeId> changed;
   for (const uint64_t inode : recall.inode_id()) changed.emplace_back(inode);
@@ -309,20 +320,20 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
   for (const proto::LeaseName& name : recall.changing_name())
     DropName(InodeId(name.dir_inode_id()), name.name());
   for (const auto& accessed : recall.accessed()) {
-    if (const auto it = inodes_.find(InodeId(accessed.inode_id())); it != inodes_.end())
-      it->second.atime = std::max(it->second.atime, Timestamp{accessed.atime_ns()});
+    if (CachedInode* entry = table_.Find(InodeId(accessed.inode_id())); entry != nullptr && entry->leased())
+      entry->leased()->inode.atime = std::max(entry->leased()->inode.atime, Timestamp{accessed.atime_ns()});
   }
   for (const proto::Inode& inode : recall.inode()) {
     Drop(InodeId(inode.inode_id()));
-    if (current) inodes_[InodeId(inode.inode_id())] = {FromWire(inode)};
+    if (current) PutInode({FromWire(inode)});
   }
   for (const proto::Inode& dir : recall.shared_directory()) {
-    if (const auto own = mutating_.find(InodeId(dir.inode_id())); current && own != mutating_.end())
-      inodes_[own->first] = {FromWire(dir), own->second.since + kMaxSharedDirectoryLag};
+    if (const CachedInode& own = table_.Get(InodeId(dir.inode_id())); current && own.mutations > 0)
+      PutInode({FromWire(dir), own.mutating_since + kMaxSharedDirectoryLag});
   }
   for (const uint64_t dir : recall.empty_dir_inode_id()) {
     DropNames(InodeId(dir));
-    if (current) directories_[InodeId(dir)].complete = true;
+    if (current) AddDirectory(InodeId(dir))->complete = true;
   }
   for (const proto::LeaseName& changed : recall.name()) {
     const InodeId dir(changed.dir_inode_id());
@@ -331,7 +342,7 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
       continue;
     }
     SlotOf(name_slots_, dir) = sequence_;
-    Directory& directory = directories_[dir];
+    Directory& directory = *AddDirectory(dir);
     DropPages(&directory);
     if (changed.inode_id() == 0 && directory.complete) {
       names_ -= directory.names.erase(changed.name());
@@ -345,7 +356,7 @@ void LeaseCache::ApplyRecall(const proto::LeaseRecall& recall) {
 void LeaseCache::OnDisconnect(size_t server) {
   MutexLock lock(mu_);
   ++disconnects_[server];
-  if (server == server_ && epoch_ != 0) DropLease();
+  if (server == server_ && epoch_ != 0) ClearLocked();
 }
 
 bool LeaseCache::active() const {
@@ -355,18 +366,22 @@ bool LeaseCache::active() const {
 
 void LeaseCache::Clear() {
   MutexLock lock(mu_);
-  DropLease();
+  ClearLocked();
 }
 
 void LeaseCache::DropEntries() {
-  // Unlike clear(), this frees the buckets.
-  inodes_ = decltype(inodes_)();
-  directories_ = decltype(directories_)();
-  extents_ = decltype(extents_)();
+  for (const InodeId inode : std::exchange(leased_, {})) {
+    table_.Update(inode, [](CachedInode& entry) {
+      entry.Recall();
+      entry.records = {};
+    });
+  }
+  table_.ShrinkIfSparse();
   names_ = records_ = 0;
 }
 
-void LeaseCache::DropLease() {
+void LeaseCache::ClearLocked() {
+  mu_.AssertHeld();
   DropEntries();
   ChargeBudget();
   epoch_ = 0;
@@ -376,7 +391,7 @@ void LeaseCache::DropLease() {
 }
 
 void LeaseCache::ChargeBudget() {
-  account_.SetBytes((inodes_.size() + names_ + directories_.size() + records_) * kBytesPerEntry);
+  account_.SetBytes((leased_.size() * 3 / 2 + names_ + records_) * kBytesPerEntry);
 }
 
 void LeaseCache::Pause() {
@@ -395,7 +410,7 @@ void LeaseCache::Resume() {
 
 size_t LeaseCache::entries() const {
   MutexLock lock(mu_);
-  return inodes_.size() + names_ + records_;
+  return leased_.size() + names_ + records_;
 }
 
 void LeaseCache::AddCounters(CounterSums& sums) const {
@@ -413,10 +428,10 @@ LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::initializer_lis
     : cache_(cache), inodes_(inodes) {
   MutexLock lock(cache_.mu_);
   for (const Entry& entry : names) {
-    auto it = cache_.directories_.find(entry.dir);
-    if (it == cache_.directories_.end()) continue;
-    auto cached = it->second.names.find(entry.name);
-    if (cached != it->second.names.end() && cached->second.inode) inodes_.push_back(cached->second.inode);
+    const auto& directory = cache_.table_.Get(entry.dir).records.directory;
+    if (!directory) continue;
+    auto cached = directory->names.find(entry.name);
+    if (cached != directory->names.end() && cached->second.inode) inodes_.push_back(cached->second.inode);
   }
   Mark();
 }
@@ -428,18 +443,17 @@ LeaseCache::MutationGuard::MutationGuard(LeaseCache& cache, std::vector<InodeId>
 }
 
 void LeaseCache::MutationGuard::Mark() {
-  const Mutations first{.since = cache_.clock_.Steady()};
-  for (const InodeId inode : inodes_) ++cache_.mutating_.try_emplace(inode, first).first->second.count;
-  if (!inodes_.empty())
-    cache_.NotifyWatcher(inodes_);  // Other mounts may see the mutation before this one gets the reply.
+  for (const InodeId inode : inodes_) {
+    CachedInode& entry = cache_.table_.FindOrAdd(inode);
+    if (entry.mutations++ == 0) entry.mutating_since = cache_.clock_.Steady();
+  }
+  cache_.NotifyChanged(inodes_);  // Other mounts may see the mutation before this one gets the reply.
 }
 
 LeaseCache::MutationGuard::~MutationGuard() {
   MutexLock lock(cache_.mu_);
-  for (const InodeId inode : inodes_) {
-    auto it = cache_.mutating_.find(inode);
-    if (--it->second.count == 0) cache_.mutating_.erase(it);
-  }
+  for (const InodeId inode : inodes_)
+    cache_.table_.Update(inode, [](CachedInode& entry) { CURVEFS_CHECK(entry.mutations-- > 0); });
 }
 
 }  // namespace curvefs::client

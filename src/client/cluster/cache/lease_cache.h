@@ -6,8 +6,10 @@
 // recall, a lost connection or a leader change. While this mount is mutating an inode, the cache does not
 // serve it. The leader sends the new state before it acknowledges the mutation.
 //
-// Thread-safe. Does no I/O.
+// It owns the InodeTable of the copyset. Thread-safe. Does no I/O.
 #pragma once
+
+#include <absl/container/flat_hash_set.h>
 
 #include <cstdint>
 #include <initializer_list>
@@ -16,10 +18,10 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <unordered_map>
 #include <utility>
 #include <vector>
 
+#include "client/cluster/cache/inode_table.h"
 #include "client/cluster/cache/metadata_budget.h"
 #include "client/cluster/meta_client.h"
 #include "common/base/clock.h"
@@ -32,7 +34,7 @@ namespace curvefs::client {
 
 class LeaseCache {
  public:
-  // The memory that one inode, dentry or extent record takes, approximately.
+  // The memory that one dentry or extent record takes, approximately. An inode takes half as much again.
   static constexpr size_t kBytesPerEntry = 256;
   // How late the size and times of a LeaseRecall.shared_directory may be.
   static constexpr Duration kMaxSharedDirectoryLag = std::chrono::milliseconds(100);
@@ -40,6 +42,8 @@ class LeaseCache {
   explicit LeaseCache(const Clock& clock = Clock::System(),
                       std::shared_ptr<MetadataBudget> budget = std::make_shared<MetadataBudget>())
       : clock_(clock), account_(std::move(budget), mu_, [this]() CURVEFS_REQUIRES(mu_) { DropEntries(); }) {}
+
+  InodeTable& table() { return table_; }
 
   // Orders a request relative to invalidations. Obtain it with Begin() before the first attempt.
   struct Ticket {
@@ -54,17 +58,9 @@ class LeaseCache {
   Ticket Begin() const;
   Attempt BeginAttempt(size_t server) const;
 
-  // Consecutive entries of a directory.
-  struct Page {
-    uint64_t after = 0;  // The entries follow this cookie.
-    std::vector<meta::DirEntry> entries;
-    bool last = false;  // The page reaches the end of the directory.
-  };
-  // The extent records for the byte range [begin, end) of a file.
-  struct Extents {
-    uint64_t begin = 0, end = 0;
-    std::vector<meta::ChunkRecord> records;
-  };
+  using Page = LeasedRecords::Page;
+  using Extents = LeasedRecords::Extents;
+  using Found = LeasedRecords::Found;
   // A positive or negative dentry.
   struct Name {
     InodeId dir;
@@ -88,12 +84,6 @@ class LeaseCache {
   // Returns nullopt on a miss. Near the end of the lease it occasionally reports a miss on purpose, so that
   // the resulting request renews the lease.
   std::optional<meta::Inode> Inode(InodeId inode);
-  // Returns the last known attributes, even if they may be stale. Use them only as a hint.
-  std::optional<meta::Inode> Peek(InodeId inode) const;
-  struct Found {
-    InodeId inode;        // Zero means that the name does not exist.
-    bool remote = false;  // The inode is in another copyset.
-  };
   std::optional<Found> Lookup(InodeId dir, std::string_view name);
 
   // Returns a page with the entries that follow `cookie`, or null. The attributes in it may be stale.
@@ -111,10 +101,6 @@ class LeaseCache {
   Duration RemainingTtl(const meta::Inode& inode) const;
   // Like RemainingTtl, for the name of `inode` in `dir`.
   Duration RemainingNameTtl(InodeId dir, std::string_view name, InodeId inode) const;
-  // Returns how long the lease as a whole lasts, or zero if it has expired.
-  Duration Remaining() const;
-  // Returns true, at a limited rate, when the lease should be renewed.
-  bool NeedsRenewal();
   // Replaces the watcher. An empty one disables notifications.
   void Watch(AttributeWatcher watcher);
 
@@ -126,10 +112,6 @@ class LeaseCache {
   bool RecallNames(const proto::LeaseRecall& recall, std::function<void()> done) const;
   // Calls AttributeWatcher::data_changed.
   bool NotifyDataChanged(const proto::FileVersion& file, std::function<void()> done) const;
-  // Notifies the watcher that the attributes of `inodes`, which may be empty, are about to change.
-  void NotifyChanged(const std::vector<InodeId>& inodes);
-  // Drops the attributes, extents and names of `inodes`, without notifying the watcher.
-  void Invalidate(const std::vector<InodeId>& inodes);
   // Call when the connection to the server was lost, or could not be established.
   void OnDisconnect(size_t server);
   // Returns whether the cache has a lease epoch from a leader.
@@ -165,30 +147,37 @@ class LeaseCache {
   size_t entries() const;  // The number of inodes, dentries and extent records.
   void AddCounters(CounterSums& sums) const;
 
+  // ---- The caller of these must hold the mutex of the table.
+
+  std::optional<meta::Inode> InodeLocked(const CachedInode& entry);
+  void ClearLocked();
+  // Returns how long the lease as a whole lasts, or that on the attributes of one inode. Zero means that
+  // there is none.
+  Duration Remaining() const;
+  Duration Remaining(const CachedInode& entry) const;
+  // Returns true, at a limited rate, when the lease should be renewed.
+  bool NeedsRenewal();
+  // Notifies the watcher that the attributes of `inodes`, which may be empty, are about to change.
+  void NotifyChanged(const std::vector<InodeId>& inodes);
+  // Drops the attributes, extents and names of `inodes`, without notifying the watcher.
+  void Invalidate(const std::vector<InodeId>& inodes);
+
  private:
-  struct Hash {
-    using is_transparent = void;
-    size_t operator()(std::string_view s) const { return std::hash<std::string_view>()(s); }
-  };
-  struct Directory {
-    bool complete = false;  // `names` lists every entry of the directory.
-    std::unordered_map<std::string, Found, Hash, std::equal_to<>> names;
-    std::vector<std::shared_ptr<const Page>> pages;
-  };
+  using Directory = LeasedRecords::Directory;
   using Slots = std::vector<uint64_t>;  // One value for each hash of an inode id.
   static uint64_t& SlotOf(Slots& slots, InodeId inode) {
     if (slots.empty()) slots.resize(2048);
     return slots[inode.value * 0x9E3779B97F4A7C15U >> 53];
   }
   void NotifyWatcher(const std::vector<InodeId>& changed) CURVEFS_REQUIRES(mu_);
-  bool Usable(InodeId inode, SteadyTime until = SteadyTime::max()) const CURVEFS_REQUIRES(mu_);
-  bool ShouldRenew() CURVEFS_REQUIRES(mu_);
+  bool Usable(const CachedInode& entry) const CURVEFS_REQUIRES(mu_);
+  const Directory* UsableDirectory(InodeId dir) const CURVEFS_REQUIRES(mu_);
+  Directory* AddDirectory(InodeId dir) CURVEFS_REQUIRES(mu_);
+  void PutInode(LeasedAttributes attributes) CURVEFS_REQUIRES(mu_);
   void Drop(InodeId inode) CURVEFS_REQUIRES(mu_);
   void DropNames(InodeId dir) CURVEFS_REQUIRES(mu_);
   void DropPages(Directory* directory) CURVEFS_REQUIRES(mu_);
-  void DropExtents(InodeId inode) CURVEFS_REQUIRES(mu_);
   void DropEntries() CURVEFS_REQUIRES(mu_);
-  void DropLease() CURVEFS_REQUIRES(mu_);
   void PutName(Directory* directory, std::string_view name, const Found& cached) CURVEFS_REQUIRES(mu_);
   void PutPage(Directory* directory, const std::shared_ptr<const Page>& page) CURVEFS_REQUIRES(mu_);
   void PutExtents(InodeId inode, const std::shared_ptr<const Extents>& extents) CURVEFS_REQUIRES(mu_);
@@ -196,9 +185,10 @@ class LeaseCache {
   void ChargeBudget() CURVEFS_REQUIRES(mu_);
 
   const Clock& clock_;
+  InodeTable table_;
   // The watcher runs under this mutex, so that no thread sees new state before the kernel's copy is
-  // invalidated. Only the watcher's own mutexes are acquired under it.
-  mutable Mutex mu_;
+  // invalidated.
+  Mutex& mu_ = table_.mu;
   AttributeWatcher watcher_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sequence_ CURVEFS_GUARDED_BY(mu_) = 1;
   uint64_t floor_ CURVEFS_GUARDED_BY(mu_) = 0;  // Replies to requests with an older ticket are not cached.
@@ -213,18 +203,10 @@ class LeaseCache {
   // The number of lost connections, by server.
   std::map<size_t, uint64_t> disconnects_ CURVEFS_GUARDED_BY(mu_);
   int paused_ CURVEFS_GUARDED_BY(mu_) = 0;
-  struct Mutations {
-    int count = 0;
-    SteadyTime since;  // None of them was sent earlier.
-  };
-  std::unordered_map<InodeId, Mutations> mutating_ CURVEFS_GUARDED_BY(mu_);
-  struct CachedInode : meta::Inode {
-    SteadyTime until = SteadyTime::max();  // An expiry in addition to that of the lease.
-  };
-  std::unordered_map<InodeId, CachedInode> inodes_ CURVEFS_GUARDED_BY(mu_);
-  std::unordered_map<InodeId, Directory> directories_ CURVEFS_GUARDED_BY(mu_);
+  // Includes all inodes with CachedInode::HasLeasedState, so that dropping those does not scan the open
+  // files.
+  absl::flat_hash_set<InodeId> leased_ CURVEFS_GUARDED_BY(mu_);
   size_t names_ CURVEFS_GUARDED_BY(mu_) = 0;
-  std::unordered_map<InodeId, std::vector<std::shared_ptr<const Extents>>> extents_ CURVEFS_GUARDED_BY(mu_);
   // The total weight of the cached records; inline data weighs more.
   size_t records_ CURVEFS_GUARDED_BY(mu_) = 0;
   struct {

@@ -170,7 +170,7 @@ TEST_F(LeaseCacheTest, InvalidateAndNotifyAreIndependent) {
   const LeaseCache::Ticket earlier = cache_.Begin();
   cache_.Invalidate({kDir, kFileA});
   Insert(earlier, {.inodes = {{.id = kFileA}}, .names = {{kDir, "a", kFileA}}});
-  EXPECT_FALSE(cache_.Peek(kFileA).has_value());
+  EXPECT_FALSE(cache_.table().Get(kFileA).leased());
   EXPECT_FALSE(cache_.Lookup(kDir, "a").has_value());
   EXPECT_EQ(cache_.FindExtents(kFileA, 0, 1), nullptr);
   EXPECT_EQ(notifications, 1);
@@ -191,7 +191,7 @@ TEST_F(LeaseCacheTest, ReportsRenewalAndExpiry) {
   clock_.Advance(300ms);
   EXPECT_EQ(cache_.Remaining(), 0ms);
   EXPECT_FALSE(cache_.Inode(kFileA).has_value());
-  EXPECT_TRUE(cache_.Peek(kFileA).has_value());
+  EXPECT_TRUE(cache_.table().Get(kFileA).leased());
   Insert(cache_.Begin(), {});
   EXPECT_TRUE(cache_.Inode(kFileA).has_value()) << "a reply without facts renews the lease";
 }

@@ -8,7 +8,7 @@ namespace curvefs::client {
 namespace {
 
 // Estimates of the overhead of the containers.
-constexpr int64_t kBytesPerNode = sizeof(DelegatedRecords::Node) + 64;
+constexpr int64_t kBytesPerNode = sizeof(CachedInode) + sizeof(DelegatedInode) + 64;
 constexpr int64_t kBytesPerRecord = 144;
 // The entries of a larger directory are fetched one name at a time, unless it is being listed.
 constexpr uint64_t kMaxPrefetchedEntries = 50'000;
@@ -78,16 +78,6 @@ Status DelegatedRecords::Access::Scan(std::string_view begin, std::string_view e
   return Code::kUnavailable;
 }
 
-DelegatedRecords::Node* DelegatedRecords::Find(InodeId inode) {
-  const auto found = nodes_.find(inode);
-  return found == nodes_.end() ? nullptr : &found->second;
-}
-
-const DelegatedRecords::Node* DelegatedRecords::Find(InodeId inode) const {
-  const auto found = nodes_.find(inode);
-  return found == nodes_.end() ? nullptr : &found->second;
-}
-
 std::vector<InodeId> DelegatedRecords::CoveredBy(InodeId delegation) const {
   const auto found = covered_.find(delegation);
   return found == covered_.end() ? std::vector<InodeId>()
@@ -110,9 +100,8 @@ void DelegatedRecords::Unassign(const Node& node) {
 
 DelegatedRecords::Node& DelegatedRecords::PutInode(meta::Inode inode, InodeId delegation) {
   CURVEFS_CHECK(inode.id && delegation);
-  auto [it, added] = nodes_.try_emplace(inode.id);
-  Node& node = it->second;
-  if (added) Account(&node, kBytesPerNode + static_cast<int64_t>(inode.symlink.size()));
+  Node& node = table_.FindOrAdd(inode.id).Delegate();
+  if (!node.delegation) Account(&node, kBytesPerNode + static_cast<int64_t>(inode.symlink.size()));
   if (node.delegation != delegation) {
     Unassign(node);
     covered_[delegation].insert(inode.id);
@@ -161,17 +150,16 @@ void DelegatedRecords::Learn(const Range& range,
 }
 
 void DelegatedRecords::Drop(InodeId inode) {
-  const auto found = nodes_.find(inode);
-  if (found == nodes_.end()) return;
-  Unassign(found->second);
-  bytes_ -= found->second.bytes;
-  nodes_.erase(found);
+  const Node* node = Find(inode);
+  if (node == nullptr) return;
+  Unassign(*node);
+  bytes_ -= node->bytes;
+  table_.Update(inode, std::mem_fn(&CachedInode::Return));
 }
 
 void DelegatedRecords::Clear() {
-  nodes_.clear();
-  covered_.clear();
-  bytes_ = 0;
+  for (const InodeId inode : List()) Drop(inode);
+  CURVEFS_CHECK(covered_.empty() && bytes_ == 0);
 }
 
 }  // namespace curvefs::client

@@ -12,13 +12,12 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 #include <absl/container/inlined_vector.h>
-#include <absl/container/node_hash_map.h>
 
-#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "client/cluster/cache/inode_table.h"
 #include "meta/kv/view.h"
 #include "meta/model/delegation.h"
 
@@ -31,24 +30,7 @@ class DelegatedRecords {
     std::string begin, end;
   };
 
-  // The state of one inode.
-  struct Node {
-    meta::Inode inode;
-    InodeId delegation;  // The delegation that covers it.
-    // Positions in the OperationQueue, or 0. A node with `created` has never been visible to another mount.
-    uint64_t created = 0, modified = 0, data_modified = 0;
-    uint64_t acknowledged = 0;  // Like `modified`, but without access times and compactions.
-    uint64_t named = 0;  // The last operation that had it as an operand, such as the source of a clone.
-
-   private:
-    friend class DelegatedRecords;
-    // The other records. Nullopt marks a local deletion outside the known ranges.
-    std::map<std::string, std::optional<std::string>, std::less<>> records;
-    // Ranges in which `records` is complete, from begin to end. They neither overlap nor touch. A node with
-    // `created` is complete without them.
-    std::map<std::string, std::string, std::less<>> known;
-    size_t bytes = 0;
-  };
+  using Node = DelegatedInode;
 
   // The view for one evaluation. A read of something that is not cached fails with kUnavailable.
   class Access final : public kv::View {
@@ -73,11 +55,11 @@ class DelegatedRecords {
     mutable std::optional<Range> missing_range_;
   };
 
-  explicit DelegatedRecords(FsId fs) : fs_(fs) {}
+  // The records are stored in `table`, which must outlive this object.
+  DelegatedRecords(FsId fs, InodeTable& table) : fs_(fs), table_(table) {}
 
   // Returns null if the inode has no node. The pointer is valid until the node is dropped.
-  Node* Find(InodeId inode);
-  const Node* Find(InodeId inode) const;
+  Node* Find(InodeId inode) const { return table_.Get(inode).delegated(); }
 
   // Creates or updates the node of an inode, and assigns it to `delegation`.
   Node& PutInode(meta::Inode inode, InodeId delegation);
@@ -90,10 +72,7 @@ class DelegatedRecords {
   // Returns the inodes whose nodes a delegation covers.
   std::vector<InodeId> CoveredBy(InodeId delegation) const;
   void Drop(InodeId inode);
-  template <typename F>
-  void ForEachNode(F visit) const {
-    for (const auto& [id, node] : nodes_) visit(node);
-  }
+  std::vector<InodeId> List() const { return table_.List(&CachedInode::delegated); }  // In ascending order.
   void Clear();
 
   // An estimate of the memory in use.
@@ -107,7 +86,7 @@ class DelegatedRecords {
   void Account(Node* node, int64_t bytes);
 
   const FsId fs_;
-  absl::node_hash_map<InodeId, Node> nodes_;
+  InodeTable& table_;
   absl::flat_hash_map<InodeId, absl::flat_hash_set<InodeId>> covered_;  // By delegation.
   size_t bytes_ = 0;
 };

@@ -29,7 +29,8 @@ class DelegatedRecordsTest : public testing::Test {
   void Learn(const Range& range, const Pairs& pairs) { records_.Learn(range, {pairs.begin(), pairs.end()}); }
   Code Get(const std::string& key) { return Access(records_).Get(key, &value_).code(); }
 
-  DelegatedRecords records_{kFs};
+  InodeTable table_;
+  DelegatedRecords records_{kFs, table_};
   std::string value_;
 };
 

@@ -405,15 +405,15 @@ std::optional<int64_t> DelegationState::HeadroomBytes(InodeId file) const {
 
 size_t DelegationState::Clear(std::vector<SessionLoss>* losses) {
   const uint64_t committed = queue_.committed();
-  records_.ForEachNode([&](const DelegatedRecords::Node& node) {
+  for (const InodeId inode : records_.List()) {
+    const DelegatedRecords::Node& node = *records_.Find(inode);
     const SessionLoss loss{.inode = node.inode.id,
                            .data = node.data_modified > committed || queue_.IsDeferred(node.inode.id),
                            .creation = node.created > committed,
                            .metadata = node.acknowledged > committed,
                            .deleted = node.inode.nlink == 0};
     if (loss.data || loss.metadata) losses->push_back(loss);
-  });
-  std::ranges::sort(*losses, {}, &SessionLoss::inode);
+  }
   records_.Clear();
   absl::erase_if(delegations_, [](const auto& entry) { return entry.second.phase != Phase::kAcquiring; });
   draining_.clear();

@@ -100,7 +100,8 @@ class DelegationState {
     std::vector<InodeId> returned;   // Includes those that are not `granted`.
   };
 
-  explicit DelegationState(FsId fs) : context_{.fs = fs, .track_usage = true}, records_(fs) {}
+  DelegationState(FsId fs, InodeTable& table)
+      : context_{.fs = fs, .track_usage = true}, records_(fs, table) {}
 
   // Evaluates a mutation. With kDone, its writes are applied and it is queued, unless it has failed.
   Attempt Mutate(const DelegableMutation& mutation, Timestamp time, SteadyTime now);

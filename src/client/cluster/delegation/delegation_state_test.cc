@@ -104,7 +104,8 @@ class DelegationStateTest : public testing::Test {
 
   meta::DelegationAccount account_{.version = 1, .inode_ids = {{100, 102}, {200, 201}}};
   bool under_quota_ = false;
-  DelegationState state_{kFs};
+  InodeTable table_;
+  DelegationState state_{kFs, table_};
   DelegationState::Attempt attempt_;
   DelegationState::Batch batch_;
   Status status_;  // The result of the last evaluation.

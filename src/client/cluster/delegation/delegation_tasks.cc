@@ -99,17 +99,18 @@ void Delegations::Send(DelegationState::Batch batch) {
   }
 #endif
   if (queue.taken() == queue.last()) queued_at_.reset();
-  std::vector<InodeId> leaving, deleted;
+  // Other mounts can modify these inodes as soon as the batch commits, and no lease would be recalled.
+  std::vector<InodeId> leaving;
   for (const InodeId delegation : batch.returned) {
-    std::ranges::copy(state_.records().CoveredBy(delegation),
-                      std::back_inserter(state_.Find(delegation)->granted ? leaving : deleted));
+    for (const InodeId inode : state_.records().CoveredBy(delegation)) {
+      if (state_.Find(delegation)->granted || copyset_.inodes().Get(inode).is_open())
+        leaving.push_back(inode);
+    }
   }
+  copyset_.leases().NotifyChanged(leaving);
   changed_.NotifyAll();  // The queue has space again.
   const uint64_t session = session_;
   mu_.Unlock();
-  // Other mounts can modify these inodes as soon as the batch commits, and no lease would be recalled.
-  std::ranges::copy_if(deleted, std::back_inserter(leaving), is_open_);
-  copyset_.leases().NotifyChanged(leaving);
   const auto response = Transmit(batch.request, session);
   mu_.Lock();
 
@@ -140,7 +141,7 @@ void Delegations::Send(DelegationState::Batch batch) {
 void Delegations::Reset(const Status& why, size_t lost_in_flight) {
   std::vector<SessionLoss> losses;
   const size_t lost = lost_in_flight + state_.Clear(&losses);
-  copyset_.leases().Clear();
+  copyset_.leases().ClearLocked();
   if (lost > 0 && !InjectedBug("hide_loss")) {
     counters_.lost_operations += lost;
     LogError("lost acknowledged operations that were not yet committed",

@@ -1,4 +1,4 @@
-// Delegations: the methods that callers use. delegation_threads.cc has the background threads.
+// Delegations: the methods that callers use. delegation_tasks.cc has the background tasks.
 #include "client/cluster/delegation/delegations.h"
 
 #include <algorithm>
@@ -40,15 +40,13 @@ bool FirstTime(absl::InlinedVector<InodeId, 4>* seen, InodeId inode) {
 
 }  // namespace
 
-Delegations::Delegations(CopysetClient& copyset, DelegationOptions options,
-                         std::function<bool(InodeId)> is_open, std::function<void()> on_return,
+Delegations::Delegations(CopysetClient& copyset, DelegationOptions options, std::function<void()> on_return,
                          LossWatcher on_loss)
     : copyset_(copyset),
       options_(options),
-      is_open_(std::move(is_open)),
       on_return_(std::move(on_return)),
       on_loss_(std::move(on_loss)),
-      state_(copyset.fs()) {
+      state_(copyset.fs(), copyset.inodes()) {
   if (!options_.enabled) return;
   copyset_.OnDelegationRecall([this](const proto::LeaseRecall& recall) { OnRecall(recall); });
 }
@@ -276,8 +274,8 @@ Result<bool> Delegations::ObtainInode(const DelegableMutation& mutation, InodeId
   // The delegation that would cover the inode, if that is known.
   InodeId wanted = named && operand->role == meta::Role::kDirectory ? inode : InodeId();
   if (!wanted && state_.Find(inode) != nullptr) wanted = inode;
-  if (const auto cached = wanted ? std::nullopt : copyset_.leases().Peek(inode))
-    wanted = cached->is_dir() ? inode : meta::CoveringDirectory(*cached);
+  if (const LeasedAttributes* hint = wanted ? nullptr : copyset_.inodes().Get(inode).leased())
+    wanted = hint->inode.is_dir() ? inode : meta::CoveringDirectory(hint->inode);
 
   const auto* delegation = state_.Find(wanted);
   if (delegation != nullptr && delegation->phase != Phase::kHeld) {
@@ -504,6 +502,18 @@ bool Delegations::IsUncommitted(InodeId inode) {
   return node != nullptr && node->created > state_.queue().committed();
 }
 
+bool Delegations::IsExclusive(InodeId inode) {
+  mu_.AssertHeld();
+  const DelegatedRecords::Node* node = state_.records().Find(inode);
+  return node != nullptr &&
+         (state_.Find(node->delegation)->phase == Phase::kHeld || node->created > state_.queue().committed());
+}
+
+bool Delegations::IsCurrent(const DelegatedInode& inode) {
+  mu_.AssertHeld();
+  return state_.Find(inode.delegation)->phase == Phase::kHeld && IsValid(Clock::System().Steady());
+}
+
 std::optional<int64_t> Delegations::HeadroomBytes(InodeId file) {
   if (!active_) return std::nullopt;
   const MutexLock lock(mu_);
@@ -572,7 +582,7 @@ Status Delegations::Sync(bool urgent) {
 
 // Runs on the thread that drives the connection.
 void Delegations::OnRecall(const proto::LeaseRecall& recall) {
-  const MutexLock lock(mu_);
+  mu_.AssertHeld();
   if (recall.session_id() != session_) return;
   std::vector<InodeId> inodes(recall.delegation().begin(), recall.delegation().end());
   if (recall.all_delegations()) {

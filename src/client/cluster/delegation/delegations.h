@@ -40,11 +40,10 @@ struct DelegationCounters {
 
 class Delegations {
  public:
-  // `copyset` must outlive this object. `is_open` returns whether the mount has an inode open; it is called
-  // without a lock, and so is `on_return`, after delegations have been returned. `on_loss` receives each
-  // inode whose operations are lost.
-  Delegations(CopysetClient& copyset, DelegationOptions options, std::function<bool(InodeId)> is_open,
-              std::function<void()> on_return, LossWatcher on_loss);
+  // `copyset` must outlive this object. `on_return` is called without a lock, after delegations have been
+  // returned. `on_loss` receives each inode whose operations are lost.
+  Delegations(CopysetClient& copyset, DelegationOptions options, std::function<void()> on_return,
+              LossWatcher on_loss);
   // Queued operations are lost; call Flush() first. Stops the copyset client if delegations are enabled.
   ~Delegations();
 
@@ -73,6 +72,10 @@ class Delegations {
 
   // Returns whether this mount has created the inode and the leader may not know it yet.
   bool IsUncommitted(InodeId inode);
+  // The caller of these two must hold the mutex of the InodeTable. The first returns whether other mounts
+  // cannot modify or delete the inode yet. The second returns whether `inode` may be read without TryRead.
+  bool IsExclusive(InodeId inode);
+  bool IsCurrent(const DelegatedInode& inode);
   // Returns the part of the quota allowance that is left for the file, kUnlimitedHeadroom if no quota
   // applies, or nullopt if only the leader knows.
   std::optional<int64_t> HeadroomBytes(InodeId file);
@@ -139,14 +142,13 @@ class Delegations {
 
   CopysetClient& copyset_;
   const DelegationOptions options_;
-  const std::function<bool(InodeId)> is_open_;
   const std::function<void()> on_return_;
   const LossWatcher on_loss_;
   std::atomic<bool> active_{false};  // Lets callers skip the mutex while nothing is delegated.
 
   Mutex handler_mu_;  // Held while `handler_` runs. Acquired before `mu_`.
 
-  Mutex mu_;  // Not held during RPCs. Acquired before the mutexes of the CopysetClient and its LeaseCache.
+  Mutex& mu_ = copyset_.inodes().mu;
   CondVar changed_;
   DelegationState state_ CURVEFS_GUARDED_BY(mu_);
   DelegationPolicy policy_ CURVEFS_GUARDED_BY(mu_);

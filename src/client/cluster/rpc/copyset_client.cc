@@ -153,23 +153,23 @@ void CopysetClient::ScheduleLeaseRenewal() {
 }
 
 void CopysetClient::OnDelegationRecall(std::function<void(const proto::LeaseRecall&)> f) {
-  MutexLock lock(callbacks_mu_);
+  MutexLock lock(inodes().mu);
   on_delegation_recall_ = std::move(f);
 }
 
 void CopysetClient::OnRecall(std::function<OpenInodeList(std::span<const InodeId>)> f) {
-  MutexLock lock(callbacks_mu_);
+  MutexLock lock(inodes().mu);
   on_recall_ = std::move(f);
 }
 
 // The first session has no state to replay.
 void CopysetClient::ObserveSession(uint64_t session, uint64_t term, SteadyTime sent) {
-  MutexLock lock(mu_);
+  const MutexLock table_lock(inodes().mu), lock(mu_);
   confirmed_at_ = session == session_ ? std::max(confirmed_at_, sent) : sent;
   const bool first = session_ == 0;
   if (session == session_ && term == term_) return;
   if (session != session_) {
-    leases_.Clear();
+    leases_.ClearLocked();
     session_ = session;
     last_sequence_ = 0;
     outstanding_.clear();
@@ -520,7 +520,7 @@ void CopysetClient::HandleDisconnect(size_t server) {
 // Runs on the thread that drives the connection.
 void CopysetClient::HandleRecall(net::BlockingClient& from, const proto::LeaseRecall& recall) {
   if (recall.delegation_size() > 0 || recall.all_delegations()) {
-    MutexLock lock(callbacks_mu_);
+    MutexLock lock(inodes().mu);
     if (on_delegation_recall_) on_delegation_recall_(recall);
     return;
   }
@@ -547,12 +547,11 @@ void CopysetClient::HandleRecall(net::BlockingClient& from, const proto::LeaseRe
   if (recall.number() == 0) return static_cast<void>(leases_.RecallNames(recall, nullptr));
 
   fill_header();
-  std::vector<InodeId> inodes;
-  for (const uint64_t inode : recall.inode_id()) inodes.emplace_back(inode);
+  const std::vector<InodeId> recalled(recall.inode_id().begin(), recall.inode_id().end());
   // The open files go first and separately, because the acknowledgment may be delayed or never sent.
   OpenInodeList opened;
-  if (MutexLock lock(callbacks_mu_); on_recall_ && (recall.all() || !inodes.empty()))
-    opened = on_recall_(inodes);
+  if (MutexLock lock(inodes().mu); on_recall_ && (recall.all() || !recalled.empty()))
+    opened = on_recall_(recalled);
   if (!opened.inodes.empty()) {
     proto::DropLeasesRequest report = dropped;
     for (const InodeId inode : opened.inodes) report.add_open_inode_id(inode.value);

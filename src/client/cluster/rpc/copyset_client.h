@@ -120,6 +120,7 @@ class CopysetClient {
       return response;
     }
   }
+  InodeTable& inodes() { return leases_.table(); }
   LeaseCache& leases() { return leases_; }
   std::shared_ptr<const Clock> leader_clock() const { return leader_clock_; }
   MetadataBudget& budget() const { return *options_.budget; }
@@ -217,12 +218,12 @@ class CopysetClient {
   // changes of watched files on the connection that has reported them.
   void ReplayAfterDisconnect() { replays_after_disconnect_ = true; }
 
-  // `f` runs when the leader recalls delegations. It runs on a thread that drives a connection, so it must
-  // not make calls.
+  // `f` runs when the leader recalls delegations. It runs on a thread that drives a connection, under the
+  // mutex of inodes(), so it must not make calls.
   void OnDelegationRecall(std::function<void(const proto::LeaseRecall&)> f);
   // `f` runs when the leader recalls the read leases on `inodes` (all inodes if empty). It returns those that
-  // this mount has open, so that the leader does not purge them when they are unlinked. It runs on a thread
-  // that drives a connection, so it must not make calls.
+  // this mount has open, so that the leader does not purge them when they are unlinked. It runs like the
+  // previous callback.
   struct OpenInodeList {
     std::vector<InodeId> inodes, watched;  // `watched` is a part of `inodes`.
     uint64_t order = 0;  // Orders this report relative to open and close requests; see OpenInodeRequest.
@@ -334,9 +335,9 @@ class CopysetClient {
   bool expedited_ CURVEFS_GUARDED_BY(mu_) = false;
   std::function<bool()> on_new_leader_ CURVEFS_GUARDED_BY(mu_);
   bool replaying_ CURVEFS_GUARDED_BY(mu_) = false;  // `on_new_leader_` is running.
-  Mutex callbacks_mu_;                              // Held while the next two callbacks run.
-  std::function<void(const proto::LeaseRecall&)> on_delegation_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
-  std::function<OpenInodeList(std::span<const InodeId>)> on_recall_ CURVEFS_GUARDED_BY(callbacks_mu_);
+  // The mutex of inodes() guards these two.
+  std::function<void(const proto::LeaseRecall&)> on_delegation_recall_;
+  std::function<OpenInodeList(std::span<const InodeId>)> on_recall_;
   Mutex renewing_;  // Held while a session is being opened. Acquired before `mu_`.
   DeferredTask keep_alive_{[this] { RunKeepAlive(); }};
 };

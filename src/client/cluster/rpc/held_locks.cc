@@ -56,36 +56,34 @@ std::vector<FileLock> WriteLocksOf(const meta::FileLocks& locks) {
 }  // namespace
 
 void HeldLocks::MarkLost(InodeId inode, const FileLock& lock) {
-  // A lost read lock matters only to an atomic conversion, which flock(2) does not have.
-  if (GuardsData(lock) || lock.kind == meta::LockKind::kRange) lost_[inode].Apply(lock);
-  if (GuardsData(lock)) on_loss_({.inode = inode, .write_lock = true});
+  table_.Update(inode, [&](CachedInode& entry) {
+    if (!entry.locks.Drop([&](const FileLock& held) { return held == lock; })) return;
+    // A lost read lock matters only to an atomic conversion, which flock(2) does not have.
+    if (GuardsData(lock) || lock.kind == meta::LockKind::kRange) entry.lost_locks.Apply(lock);
+    if (GuardsData(lock)) on_loss_({.inode = inode, .write_lock = true});
+  });
 }
 
 // Forgets the lost locks of this owner in this range. Returns whether any was a write lock.
 bool HeldLocks::ForgetLost(InodeId inode, FileLock lock) {
   MutexLock guard(mu_);
-  const auto it = lost_.find(inode);
-  if (it == lost_.end()) return false;
-  const std::vector<FileLock> before = WriteLocksOf(it->second);
+  const std::vector<FileLock> before = WriteLocksOf(table_.Get(inode).lost_locks);
   lock.type = meta::LockType::kUnlock;
-  it->second.Apply(lock);
-  const bool any = WriteLocksOf(it->second) != before;
-  if (it->second.empty()) lost_.erase(it);
-  return any;
+  table_.Update(inode, [&](CachedInode& entry) { entry.lost_locks.Apply(lock); });
+  return WriteLocksOf(table_.Get(inode).lost_locks) != before;
 }
 
 Result<uint64_t> HeldLocks::SessionFor(std::span<const InodeId> files) {
   MutexLock guard(mu_);
-  if (held_.empty() && lost_.empty()) return 0;
+  if (session_ == 0) return 0;  // No lock has ever been requested.
   SyncSession();
   bool guarded = false;
   for (const InodeId inode : files) {
-    const auto lost = lost_.find(inode);
-    if (lost != lost_.end() && std::ranges::any_of(lost->second.all(), GuardsData))
+    const CachedInode& entry = table_.Get(inode);
+    if (std::ranges::any_of(entry.lost_locks.all(), GuardsData))
       return Fail(Code::kFenced,
                   "the file lock was lost when the metaserver session expired; acquire the lock again");
-    const auto it = held_.find(inode);
-    guarded |= it != held_.end() && std::ranges::any_of(it->second.all(), GuardsData);
+    guarded |= std::ranges::any_of(entry.locks.all(), GuardsData);
   }
   return guarded ? session_ : 0;
 }
@@ -100,8 +98,7 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
     MutexLock guard(mu_);
     session = SyncSession();
     // The owner would write on the basis of what it read before other mounts could change the file.
-    if (const auto lost = lost_.find(inode); lost != lost_.end() && ConvertsReadLock(lost->second, lock) &&
-                                             !InjectedBug("convert_lost_read_lock")) {
+    if (ConvertsReadLock(table_.Get(inode).lost_locks, lock) && !InjectedBug("convert_lost_read_lock")) {
       *again = false;
       return {Code::kIo, "the read lock was lost when the metaserver session expired; release it first"};
     }
@@ -128,11 +125,8 @@ Status HeldLocks::TrySet(InodeId inode, const FileLock& lock, bool* again) {
   if (code == Code::kWouldBlock && lock.kind == meta::LockKind::kWhole) change.type = meta::LockType::kUnlock;
   // An unlock takes effect locally even without a reply. The leader learns of it from the next replay.
   const bool gone = IsNoReply(code) && lock.type == meta::LockType::kUnlock;
-  if (code == Code::kOk || change.type != lock.type || gone) {
-    meta::FileLocks& locks = held_[inode];
-    locks.Apply(change);
-    if (locks.empty()) held_.erase(inode);
-  }
+  if (code == Code::kOk || change.type != lock.type || gone)
+    table_.Update(inode, [&](CachedInode& entry) { entry.locks.Apply(change); });
   return StatusOnly(response);
 }
 
@@ -158,14 +152,12 @@ Status HeldLocks::SetLocked(InodeId inode, const FileLock& lock) {
 // since.
 uint64_t HeldLocks::SyncSession() {
   const uint64_t before = std::exchange(session_, copyset_.session());
-  if (before == session_ || held_.empty()) return session_;
+  const std::vector<HeldLock> lost = before == session_ || before == 0 ? std::vector<HeldLock>() : ListHeld();
+  if (lost.empty()) return session_;
   LogWarning(
       "file locks were lost because the metaserver session expired; applications must acquire them again",
-      {{"session", before}, {"files", held_.size()}});
-  for (const auto& [inode, locks] : held_) {
-    for (const FileLock& lock : locks.all()) MarkLost(inode, lock);
-  }
-  held_.clear();
+      {{"session", before}, {"locks", lost.size()}});
+  for (const auto& [inode, lock] : lost) MarkLost(inode, lock);
   return session_;
 }
 
@@ -197,26 +189,22 @@ Result<std::vector<ListedLock>> HeldLocks::List(InodeId inode) {
 
 bool HeldLocks::Holds(InodeId inode, const std::function<bool(const FileLock&)>& which) {
   MutexLock guard(mu_);
-  auto it = held_.find(inode);
-  return it != held_.end() && std::ranges::any_of(it->second.all(), which);
+  return std::ranges::any_of(table_.Get(inode).locks.all(), which);
 }
 
 bool HeldLocks::HasLost(InodeId inode) {
   MutexLock guard(mu_);
-  const auto lost = lost_.find(inode);
-  if (lost == lost_.end()) return false;
-  if (std::ranges::any_of(lost->second.all(), GuardsData))
-    return !InjectedBug("restart_forgets_lost_write_lock");
+  const meta::FileLocks& lost = table_.Get(inode).lost_locks;
+  if (lost.empty()) return false;
+  if (std::ranges::any_of(lost.all(), GuardsData)) return !InjectedBug("restart_forgets_lost_write_lock");
   return !InjectedBug("restart_forgets_lost_read_lock");
 }
 
 std::vector<FileLock> HeldLocks::HeldOrLost(InodeId inode) {
-  std::vector<FileLock> all;
   MutexLock guard(mu_);
-  for (const auto* locks : {&held_, &lost_}) {
-    if (const auto it = locks->find(inode); it != locks->end())
-      all.insert(all.end(), it->second.all().begin(), it->second.all().end());
-  }
+  const CachedInode& entry = table_.Get(inode);
+  std::vector<FileLock> all = entry.locks.all();
+  std::ranges::copy(entry.lost_locks.all(), std::back_inserter(all));
   return all;
 }
 
@@ -229,10 +217,10 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
     // Another request is stalled. Forget the locks here; the leader learns of it from the next full report.
     {
       MutexLock guard(mu_);
-      for (auto* locks : {&held_, &lost_}) {
-        const auto it = locks->find(inode);
-        if (it != locks->end() && it->second.Drop(which) && it->second.empty()) locks->erase(it);
-      }
+      table_.Update(inode, [&](CachedInode& entry) {
+        entry.locks.Drop(which);
+        entry.lost_locks.Drop(which);
+      });
     }
     copyset_.ScheduleReplay();
     return true;
@@ -262,23 +250,21 @@ bool HeldLocks::Release(InodeId inode, const std::function<bool(const FileLock&)
 // The leader may have executed an unlock or a downgrade whose reply is still missing, and granted the range
 // to another mount. A replay of the old lock would then report it as lost.
 void HeldLocks::ApplyRequestedRelease() {
-  const auto it = requested_ ? held_.find(requested_->inode) : held_.end();
-  if (it == held_.end() || requested_->lock.type == meta::LockType::kWrite) return;
+  if (!requested_ || requested_->lock.type == meta::LockType::kWrite) return;
   const FileLock& wanted = requested_->lock;
-  for (FileLock part : std::vector(it->second.all())) {
+  for (FileLock part : std::vector(table_.Get(requested_->inode).locks.all())) {
     if (part.kind != wanted.kind || part.owner != wanted.owner || !part.Overlaps(wanted)) continue;
     part.type = wanted.type;
     part.begin = std::max(part.begin, wanted.begin);
     part.last = std::min(part.last, wanted.last);
-    it->second.Apply(part);
+    table_.Update(requested_->inode, [&](CachedInode& entry) { entry.locks.Apply(part); });
   }
-  if (it->second.empty()) held_.erase(it);
 }
 
 Status HeldLocks::Replay() {
   uint64_t session = 0;
   proto::ReplayLocksRequest request;
-  std::vector<std::pair<InodeId, FileLock>> replayed;
+  std::vector<HeldLock> replayed;
   {
     MutexLock guard(mu_);
     session = SyncSession();
@@ -287,9 +273,7 @@ Status HeldLocks::Replay() {
     if (predecessor_ != 0) request.set_predecessor_token(copyset_.predecessor_token());
     ++replays_;
     ApplyRequestedRelease();
-    for (const auto& [inode, locks] : held_) {
-      for (const FileLock& lock : locks.all()) replayed.emplace_back(inode, lock);
-    }
+    replayed = ListHeld();
   }
   for (const auto& [inode, lock] : replayed) {
     auto* held = request.add_held();
@@ -305,10 +289,7 @@ Status HeldLocks::Replay() {
     auto [inode, lock] = replayed[i];
     LogWarning("file lock was lost during a leader change or a restart of the mount process",
                {{"inode", inode}});
-    auto it = held_.find(inode);
-    if (it == held_.end()) continue;
-    if (it->second.Drop([&](const FileLock& held) { return held == lock; })) MarkLost(inode, lock);
-    if (it->second.empty()) held_.erase(it);
+    MarkLost(inode, lock);
   }
   return {};
 }
@@ -318,7 +299,7 @@ Status HeldLocks::Inherit(uint64_t predecessor, std::span<const HeldLock> locks)
     MutexLock guard(mu_);
     SyncSession();
     predecessor_ = predecessor;
-    for (const HeldLock& held : locks) held_[held.inode].Apply(held.lock);
+    for (const HeldLock& held : locks) table_.FindOrAdd(held.inode).locks.Apply(held.lock);
   }
   const Status replayed = Replay();
   MutexLock guard(mu_);
@@ -327,11 +308,15 @@ Status HeldLocks::Inherit(uint64_t predecessor, std::span<const HeldLock> locks)
 }
 
 std::vector<HeldLock> HeldLocks::All() {
-  std::vector<HeldLock> all;
   MutexLock guard(mu_);
   SyncSession();
-  for (const auto& [inode, locks] : held_) {
-    for (const FileLock& lock : locks.all()) all.push_back({inode, lock});
+  return ListHeld();
+}
+
+std::vector<HeldLock> HeldLocks::ListHeld() {
+  std::vector<HeldLock> all;
+  for (const InodeId inode : table_.List([](const CachedInode& entry) { return !entry.locks.empty(); })) {
+    for (const FileLock& lock : table_.Get(inode).locks.all()) all.push_back({inode, lock});
   }
   return all;
 }

@@ -1,10 +1,9 @@
 // HeldLocks manages this mount's advisory file locks in one copyset. The leader holds locks only in memory,
-// for the mount's session, so this class keeps a copy and replays it after a failover. Thread-safe.
+// for the mount's session, so this class replays the copy in the InodeTable after a failover. Thread-safe.
 #pragma once
 
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <optional>
 #include <span>
 #include <vector>
@@ -41,11 +40,6 @@ class HeldLocks {
   // Takes `locks` over from the session `predecessor`, which loses all its locks. Call it before Set.
   Status Inherit(uint64_t predecessor, std::span<const HeldLock> locks);
   std::vector<HeldLock> All();
-  // Returns true if no lock is held, and no loss of one remains to be reported.
-  bool IsEmpty() {
-    const MutexLock lock(mu_);
-    return held_.empty() && lost_.empty();
-  }
 
   // Returns the session in which a mutation of `files` must be applied, or 0 if no write lock covers them.
   // Returns kFenced if a write lock on one of them was lost, until its owner releases or reacquires it.
@@ -57,6 +51,7 @@ class HeldLocks {
   std::vector<meta::FileLock> HeldOrLost(InodeId inode);
   Status SetLocked(InodeId inode, const meta::FileLock& lock) CURVEFS_REQUIRES(request_mu_);
   Status TrySet(InodeId inode, const meta::FileLock& lock, bool* again);
+  std::vector<HeldLock> ListHeld() CURVEFS_REQUIRES(mu_);
   void ApplyRequestedRelease() CURVEFS_REQUIRES(mu_);
   uint64_t SyncSession() CURVEFS_REQUIRES(mu_);  // Acquires the CopysetClient's mutex under `mu_`.
 
@@ -64,14 +59,13 @@ class HeldLocks {
   const LossWatcher on_loss_;
   // Held during a SetLock call, so that requests are sent in `order_`. Acquired before `mu_`.
   Mutex request_mu_;
-  Mutex mu_;
+  InodeTable& table_ = copyset_.inodes();
+  Mutex& mu_ = table_.mu;
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
   uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;               // Counts calls to Replay().
-  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;               // The session that owns `held_`.
+  uint64_t session_ CURVEFS_GUARDED_BY(mu_) = 0;               // The session that owns the locks.
   uint64_t predecessor_ CURVEFS_GUARDED_BY(mu_) = 0;           // Not zero while Inherit is running.
   std::optional<HeldLock> requested_ CURVEFS_GUARDED_BY(mu_);  // The SetLock call in progress.
-  std::map<InodeId, meta::FileLocks> held_ CURVEFS_GUARDED_BY(mu_);
-  std::map<InodeId, meta::FileLocks> lost_ CURVEFS_GUARDED_BY(mu_);  // Their owners do not know yet.
 };
 
 }  // namespace curvefs::client

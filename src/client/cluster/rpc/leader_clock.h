@@ -5,10 +5,9 @@
 // Thread-safe.
 #pragma once
 
-#include <optional>
+#include <atomic>
 
 #include "common/base/clock.h"
-#include "common/base/mutex.h"
 
 namespace curvefs::client {
 
@@ -19,7 +18,6 @@ class LeaderClock final : public Clock {
 
   // Records the time in a reply that has just arrived. Ignores 0, which a server of version 0.1.0 sends.
   void Observe(Timestamp leader_time) {
-    const MutexLock lock(mu_);
     if (leader_time.ns > 0) offset_ = Duration(leader_time.ns) - Steady().time_since_epoch();
   }
 
@@ -27,18 +25,18 @@ class LeaderClock final : public Clock {
   Timestamp Wall() const override {
     constexpr Duration kTolerance = std::chrono::milliseconds(20);
     const Timestamp local = local_.Wall();
-    const MutexLock lock(mu_);
-    if (!offset_) return local;
-    const Duration estimate = Steady().time_since_epoch() + *offset_;
+    if (offset_.load() == kUnknown) return local;
+    const Duration estimate = Steady().time_since_epoch() + offset_.load();
     return std::chrono::abs(estimate - Duration(local.ns)) <= kTolerance ? local
                                                                          : Timestamp{estimate.count()};
   }
   SteadyTime Steady() const override { return local_.Steady(); }
 
  private:
+  static constexpr Duration kUnknown = Duration::min();
+
   const Clock& local_;
-  mutable Mutex mu_;
-  std::optional<Duration> offset_ CURVEFS_GUARDED_BY(mu_);  // From the steady clock to the leader's time.
+  std::atomic<Duration> offset_ = kUnknown;  // From the steady clock to the leader's time.
 };
 
 }  // namespace curvefs::client

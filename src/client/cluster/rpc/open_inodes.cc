@@ -35,23 +35,39 @@ void OpenInodes::Stop() {
   close_task_.Stop();
 }
 
+OpenState* OpenInodes::Find(InodeId inode) {
+  CachedInode* entry = table_.Find(inode);
+  return entry != nullptr && entry->open ? &*entry->open : nullptr;
+}
+
+OpenState& OpenInodes::FindOrAdd(InodeId inode) {
+  std::optional<OpenState>& state = table_.FindOrAdd(inode).open;
+  return state ? *state : state.emplace();
+}
+
+OpenState& OpenInodes::CountOpen(InodeId inode) {
+  OpenState& state = FindOrAdd(inode);
+  CURVEFS_CHECK(state.reported || !state.confirmed);
+  if (state.count++ == 0) ++open_inodes_;
+  return state;
+}
+
+// Returns whether a change by another mount would cause a recall first. The leader does not recall an expired
+// lease, so the lease must outlast a delayed report.
+bool OpenInodes::IsProtected(InodeId inode) {
+  return copyset_.leases().Remaining(table_.Get(inode)) > kMinLeaseLeft || (must_wait_ && must_wait_(inode));
+}
+
 Result<std::optional<meta::Inode>> OpenInodes::Open(InodeId inode) {
   {
     MutexLock lock(mu_);
-    Entry& entry = open_[inode];
-    ++entry.count;
-    if (entry.confirmed) return std::optional<meta::Inode>();
-  }
-  // The count was raised first, so any recall from now on reports the inode. The lease must not be about to
-  // expire, because the leader does not recall an expired lease.
-  if (auto cached = copyset_.leases().Inode(inode);
-      cached && cached->nlink > 0 && copyset_.leases().RemainingTtl(*cached) > kMinLeaseLeft) {
-    {
-      MutexLock lock(mu_);
+    if (CountOpen(inode).confirmed) return std::optional<meta::Inode>();
+    if (auto cached = copyset_.leases().InodeLocked(table_.Get(inode));
+        cached && cached->nlink > 0 && IsProtected(inode)) {
       unreported_.insert(inode);
+      open_task_.Schedule();
+      return cached;
     }
-    open_task_.Schedule();
-    return std::optional(*std::move(cached));
   }
   Result<meta::Inode> opened = SendOpen(inode);
   if (opened) return std::optional(*std::move(opened));
@@ -66,10 +82,10 @@ Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
   {
     MutexLock lock(mu_);
     request.set_order(++order_);
-    if (auto it = open_.find(inode); it != open_.end()) {
-      it->second.reported = true;
+    if (OpenState* state = Find(inode)) {
+      state->reported = true;
       // The request can reach a new leader before Replay() does, and the inode may be unlinked.
-      request.set_replay(it->second.inherited);
+      request.set_replay(state->inherited);
     }
   }
   ASSIGN_OR_RETURN(const auto response, copyset_.ReadAndCache<proto::OpenInodeResponse>(
@@ -86,7 +102,7 @@ Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
     return Fail(Code::kIo, "malformed OpenInode reply from a metaserver: the attributes are missing");
   meta::Inode found = FromWire(response.inode(0));
   MutexLock lock(mu_);
-  if (auto it = open_.find(inode); it != open_.end()) it->second.confirmed = true;
+  if (OpenState* state = Find(inode)) state->confirmed = state->reported;
   return found;
 }
 
@@ -94,19 +110,15 @@ Result<meta::Inode> OpenInodes::SendOpen(InodeId inode) {
 // unconfirmed, because the acknowledgment of the recall may be lost.
 CopysetClient::OpenInodeList OpenInodes::CollectForRecall(std::span<const InodeId> inodes) {
   CopysetClient::OpenInodeList opened;
-  MutexLock lock(mu_);
-  auto add = [&](InodeId inode, Entry* entry) {
-    if (!entry->NeedsReport()) return;
-    entry->reported = true;
+  mu_.AssertHeld();
+  for (const InodeId inode :
+       inodes.empty() ? table_.List(&CachedInode::open) : std::vector(inodes.begin(), inodes.end())) {
+    OpenState* state = Find(inode);
+    if (state == nullptr || !state->NeedsReport()) continue;
+    state->reported = true;
     opened.inodes.push_back(inode);
-    if (entry->watched) opened.watched.push_back(inode);
-    if (entry->watched) copyset_.ReplayAfterDisconnect();
-  };
-  if (inodes.empty()) {
-    for (auto& [inode, entry] : open_) add(inode, &entry);
-  }
-  for (const InodeId inode : inodes) {
-    if (auto it = open_.find(inode); it != open_.end()) add(inode, &it->second);
+    if (state->watched) opened.watched.push_back(inode);
+    if (state->watched) copyset_.ReplayAfterDisconnect();
   }
   if (!opened.inodes.empty()) opened.order = ++order_;
   return opened;
@@ -125,49 +137,32 @@ Status OpenInodes::SendReport(const proto::OpenInodeRequest& request) {
 void OpenInodes::ReportOpened() {
   MutexLock report_lock(report_mu_);
   for (;;) {
-    std::vector<InodeId> candidates;
-    {
-      MutexLock lock(mu_);
-      std::erase_if(unreported_, [&](InodeId inode) CURVEFS_REQUIRES(mu_) {
-        const auto it = open_.find(inode);
-        return it == open_.end() || !it->second.NeedsReport();
-      });
-      candidates.assign(unreported_.begin(), unreported_.end());
-    }
-    if (must_wait_ && std::erase_if(candidates, must_wait_) > 0) open_task_.Schedule();
-    if (candidates.empty()) return;
-    candidates.resize(std::min(candidates.size(), kMaxReportedInodes));
-
     proto::OpenInodeRequest request;
-    {
-      MutexLock lock(mu_);
-      for (const InodeId inode : candidates) {
-        unreported_.erase(inode);
-        const auto it = open_.find(inode);
-        if (it == open_.end() || it->second.count == 0) continue;
-        it->second.reported = true;
-        request.add_inode_id(inode.value);
-        if (it->second.watched) request.add_watched_inode_id(inode.value);
-      }
-      if (request.inode_id_size() == 0) continue;
-      request.set_order(++order_);
-    }
+    RelockableMutexLock lock(mu_);
+    std::erase_if(unreported_, [&](InodeId inode) CURVEFS_REQUIRES(mu_) {
+      OpenState* state = Find(inode);
+      if (state == nullptr || !state->NeedsReport()) return true;
+      if (request.inode_id_size() == kMaxReportedInodes || (must_wait_ && must_wait_(inode))) return false;
+      state->reported = true;
+      request.add_inode_id(inode.value);
+      if (state->watched) request.add_watched_inode_id(inode.value);
+      return true;
+    });
+    if (!unreported_.empty()) open_task_.Schedule();
+    if (request.inode_id().empty()) return;
+    request.set_order(++order_);
+    lock.Unlock();
     const Status sent = SendReport(request);
-    {
-      MutexLock lock(mu_);
-      for (const uint64_t id : request.inode_id()) {
-        auto it = open_.find(InodeId(id));
-        if (it == open_.end()) continue;
-        it->second.confirmed = it->second.confirmed || sent.ok();
-        if (!sent.ok()) unreported_.insert(it->first);
-      }
-      for (const uint64_t id : request.watched_inode_id()) {
-        if (const auto it = open_.find(InodeId(id)); it != open_.end() && sent.ok())
-          it->second.watch_confirmed = true;
-      }
+    lock.Lock();
+    // The states still exist, because only ReportClosed removes them.
+    for (const uint64_t id : request.inode_id()) {
+      Find(InodeId(id))->confirmed |= sent.ok();
+      if (!sent.ok()) unreported_.emplace(id);
     }
+    for (const uint64_t id : request.watched_inode_id()) Find(InodeId(id))->watch_confirmed |= sent.ok();
+    lock.Unlock();
     // Inodes that were opened in the meantime get their own delay.
-    if (sent.ok() && candidates.size() < kMaxReportedInodes) return;
+    if (sent.ok() && request.inode_id_size() != kMaxReportedInodes) return;
     if (sent.ok()) continue;
     LogWarning("failed to report open inodes to the metaserver; will retry",
                {{"copyset", copyset_.copyset()}, {"inodes", request.inode_id_size()}, {"error", sent}});
@@ -177,11 +172,12 @@ void OpenInodes::ReportOpened() {
 
 void OpenInodes::Close(InodeId inode) {
   MutexLock lock(mu_);
-  auto it = open_.find(inode);
-  if (it == open_.end() || it->second.count == 0 || --it->second.count > 0) return;
+  OpenState* state = Find(inode);
+  if (state == nullptr || state->count == 0 || --state->count > 0) return;
+  --open_inodes_;
   closed_.push_back(inode);
   // The file counts against its quotas until the report arrives, even if it is deleted.
-  it->second.reported&& copyset_.has_quotas() ? close_task_.FlushNow() : close_task_.Schedule();
+  (state->reported && copyset_.has_quotas()) ? close_task_.FlushNow() : close_task_.Schedule();
 }
 
 void OpenInodes::ReportClosed() {
@@ -194,10 +190,10 @@ void OpenInodes::ReportClosed() {
       const auto batch_end =
           closed_.begin() + static_cast<ptrdiff_t>(std::min(closed_.size(), kMaxReportedInodes));
       for (const InodeId inode : std::span(closed_.begin(), batch_end)) {
-        const auto it = open_.find(inode);
-        if (it == open_.end() || it->second.count > 0) continue;
-        if (it->second.reported) request.add_inode_id(inode.value);
-        open_.erase(it);
+        const OpenState* state = Find(inode);
+        if (state == nullptr || state->count > 0) continue;
+        if (state->reported) request.add_inode_id(inode.value);
+        table_.Update(inode, [](CachedInode& entry) { entry.open.reset(); });
       }
       closed_.erase(closed_.begin(), batch_end);
       request.set_order(++order_);
@@ -219,8 +215,7 @@ OpenInodes::Creating OpenInodes::BeginCreate() {
 Status OpenInodes::Created(const Creating& creating, InodeId inode) {
   {
     MutexLock lock(mu_);
-    Entry& entry = open_[inode];
-    ++entry.count;
+    OpenState& entry = CountOpen(inode);
     // Later replays include the inode. If one ran during the create, it missed the inode.
     entry.reported = true;
     entry.confirmed = entry.confirmed || replays_ == creating.round;
@@ -232,42 +227,28 @@ Status OpenInodes::Created(const Creating& creating, InodeId inode) {
   return StatusOnly(opened);
 }
 
-bool OpenInodes::IsEmpty() {
-  MutexLock lock(mu_);
-  return open_.empty();
-}
-
-size_t OpenInodes::size() {
-  MutexLock lock(mu_);
-  return static_cast<size_t>(std::ranges::count_if(open_, [](const auto& e) { return e.second.count > 0; }));
-}
-
 void OpenInodes::OpenDelegated(InodeId inode) {
   MutexLock lock(mu_);
-  ++open_[inode].count;
+  CountOpen(inode);
   unreported_.insert(inode);
   open_task_.Schedule();
 }
 
-void OpenInodes::Watch(InodeId file, Duration protected_for) {
+void OpenInodes::Watch(InodeId file) {
   MutexLock lock(mu_);
-  const auto it = open_.find(file);
-  if (it == open_.end()) return;
-  it->second.watched = true;
-  if (!it->second.NeedsReport()) return;
+  OpenState* state = Find(file);
+  if (state == nullptr) return;
+  state->watched = true;
+  if (!state->NeedsReport()) return;
   unreported_.insert(file);
-  protected_for > kMinLeaseLeft ? open_task_.Schedule() : open_task_.FlushNow();
+  IsProtected(file) ? open_task_.Schedule() : open_task_.FlushNow();
 }
 
 void OpenInodes::ConfirmWatch(InodeId file) {
-  // The recall of this lease will report the watch.
-  if (const auto cached = copyset_.leases().Peek(file);
-      cached && copyset_.leases().RemainingTtl(*cached) > kMinLeaseLeft)
-    return;
   {
     MutexLock lock(mu_);
-    const auto it = open_.find(file);
-    if (it == open_.end() || it->second.watched == it->second.watch_confirmed) return;
+    const OpenState* state = Find(file);
+    if (state == nullptr || state->watched == state->watch_confirmed || IsProtected(file)) return;
   }
   AboutToBlock();
   ReportOpened();
@@ -297,17 +278,15 @@ void OpenInodes::ReportSoon() {
 
 bool OpenInodes::IsOpen(InodeId inode) {
   MutexLock lock(mu_);
-  const auto it = open_.find(inode);
-  return it != open_.end() && it->second.count > 0;
+  return table_.Get(inode).is_open();
 }
 
 void OpenInodes::ReportNow(InodeId inode) {
   if (!IsOpen(inode)) return ReportClosed();  // This also waits for a report that is in flight.
   {
     MutexLock lock(mu_);
-    const auto it = open_.find(inode);
-    if (it == open_.end() || it->second.count == 0 || it->second.confirmed) return;
-    ++it->second.count;  // A concurrent close must be reported after this.
+    if (!table_.Get(inode).is_open() || Find(inode)->confirmed) return;
+    CountOpen(inode);  // A concurrent close must be reported after this.
   }
   (void)SendOpen(inode);
   Close(inode);
@@ -316,7 +295,7 @@ void OpenInodes::ReportNow(InodeId inode) {
 Status OpenInodes::Inherit(std::span<const InodeId> inodes) {
   {
     MutexLock lock(mu_);
-    for (const InodeId inode : inodes) open_[inode].inherited = true;
+    for (const InodeId inode : inodes) FindOrAdd(inode).inherited = true;
   }
   return Replay();
 }
@@ -326,9 +305,9 @@ Status OpenInodes::Replay() {
   uint64_t order = 0;
   {
     MutexLock lock(mu_);
-    for (auto& [inode, entry] : open_) {
-      inodes.emplace_back(inode, entry.watched);
-      entry.reported = true;
+    for (const InodeId inode : table_.List(&CachedInode::open)) {
+      inodes.emplace_back(inode, Find(inode)->watched);
+      Find(inode)->reported = true;
     }
     order = ++order_;
     ++replays_;
@@ -352,7 +331,7 @@ Status OpenInodes::Replay() {
   // replay then opens the inode, and only a second close lets the leader purge it.
   MutexLock lock(mu_);
   for (const auto& [inode, watched] : inodes) {
-    if (std::exchange(open_[inode].reported, true)) continue;
+    if (std::exchange(FindOrAdd(inode).reported, true)) continue;
     closed_.push_back(inode);
     close_task_.Schedule();
   }

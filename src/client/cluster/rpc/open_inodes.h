@@ -8,7 +8,6 @@
 #pragma once
 
 #include <cstdint>
-#include <map>
 #include <optional>
 #include <set>
 #include <span>
@@ -54,8 +53,7 @@ class OpenInodes {
   // Counts an open of an inode that a delegation covers. It is reported like one under a lease.
   void OpenDelegated(InodeId inode);
   bool IsOpen(InodeId inode);
-  // Watches an open file. `protected_for` is the time for which a lease or a delegation covers it.
-  void Watch(InodeId file, Duration protected_for);
+  void Watch(InodeId file);  // The file must be open.
   // Reports a watch that the leader has not confirmed, and waits for the reply.
   void ConfirmWatch(InodeId file);
   // The first records that other mounts are dropping pages that this one has changed. The second waits for
@@ -67,7 +65,8 @@ class OpenInodes {
   // Reports whether the inode is open or closed and waits for the reply, unless the leader knows already.
   void ReportNow(InodeId inode);
   // Delays the report of the inodes for which `must_wait` returns true, such as those that the leader does
-  // not know yet. Call it before any open. The function must stay valid until Stop().
+  // not know yet. Call it before any open. The function runs under the mutex of the table, and must stay
+  // valid until Stop().
   void DelayReports(std::function<bool(InodeId)> must_wait) { must_wait_ = std::move(must_wait); }
   // Ends the background reports. Idempotent.
   void Stop();
@@ -77,18 +76,13 @@ class OpenInodes {
   // Registers inodes that another session has open, so that they survive its end and later failovers. Counts
   // no open, so each stays registered until it has been opened and closed.
   Status Inherit(std::span<const InodeId> inodes);
-  size_t size();   // Returns the number of open inodes, without the lingering ones.
-  bool IsEmpty();  // No inode is open, lingering or inherited.
+  size_t size() const { return open_inodes_; }  // The number of open inodes, without the lingering ones.
 
  private:
-  struct Entry {
-    uint64_t count = 0;      // Zero means closed, but not reported as closed yet.
-    bool reported = false;   // The leader may consider it open.
-    bool confirmed = false;  // The leader has confirmed that it is open.
-    bool inherited = false;  // It was open in an earlier session, or under an earlier leader.
-    bool watched = false, watch_confirmed = false;
-    bool NeedsReport() const { return count > 0 && (!confirmed || watched != watch_confirmed); }
-  };
+  OpenState* Find(InodeId inode) CURVEFS_REQUIRES(mu_);
+  OpenState& FindOrAdd(InodeId inode) CURVEFS_REQUIRES(mu_);
+  OpenState& CountOpen(InodeId inode) CURVEFS_REQUIRES(mu_);
+  bool IsProtected(InodeId inode) CURVEFS_REQUIRES(mu_);
   Result<meta::Inode> SendOpen(InodeId inode);
   Status SendReport(const proto::OpenInodeRequest& request);
   CopysetClient::OpenInodeList CollectForRecall(std::span<const InodeId> inodes);
@@ -98,11 +92,12 @@ class OpenInodes {
   CopysetClient& copyset_;
   std::function<bool(InodeId)> must_wait_;
   Mutex report_mu_;  // Keeps background open and close reports in order. Acquired before `mu_`.
-  Mutex mu_;         // Acquired before the mutexes of the DeferredTasks.
+  InodeTable& table_ = copyset_.inodes();
+  Mutex& mu_ = table_.mu;
+  std::atomic<size_t> open_inodes_ = 0;
   std::atomic<SteadyTime> notices_until_{};  // Zero if none are pending.
   uint64_t order_ CURVEFS_GUARDED_BY(mu_) = 0;
-  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;  // Counts calls to Replay().
-  std::map<InodeId, Entry> open_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t replays_ CURVEFS_GUARDED_BY(mu_) = 0;          // Counts calls to Replay().
   std::vector<InodeId> closed_ CURVEFS_GUARDED_BY(mu_);   // May contain duplicates and reopened inodes.
   std::set<InodeId> unreported_ CURVEFS_GUARDED_BY(mu_);  // May contain closed and reported inodes.
   DeferredTask close_task_, open_task_;

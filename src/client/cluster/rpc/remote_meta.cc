@@ -38,6 +38,7 @@ Request RequestFor(InodeId inode) {
 }
 
 using ReadIf = Delegations::ReadIf;
+using Right = CachedInode::Right;
 
 // Describes the extents that a reply carries in addition to attributes.
 void AddExtentFacts(const google::protobuf::RepeatedPtrField<proto::FileExtents>& files,
@@ -113,12 +114,9 @@ RemoteMeta::RemoteMeta(CopysetClient& copyset, const LossWatcher& on_loss, Deleg
       access_(copyset),
       open_(copyset),
       locks_(copyset, on_loss),
-      delegations_(
-          copyset, delegations, [this](InodeId inode) { return open_.IsOpen(inode); },
-          [this] { open_.ReportSoon(); }, on_loss) {
+      delegations_(copyset, delegations, [this] { open_.ReportSoon(); }, on_loss) {
   // No other mount can delete an inode while it is delegated.
-  open_.DelayReports(
-      [this](InodeId inode) { return delegations_.Covers(inode) || delegations_.IsUncommitted(inode); });
+  open_.DelayReports([this](InodeId inode) { return delegations_.IsExclusive(inode); });
   copyset_.OnNewLeader([this] {
     // kFenced needs no retry: a new session will be opened, and this callback will run again.
     auto should_retry = [](const Status& s) {
@@ -157,17 +155,29 @@ Status RemoteMeta::Finish() {
   return flushed;
 }
 
-std::optional<Result<meta::Inode>> RemoteMeta::DelegatedInode(InodeId inode) {
-  return ReadLocally(inode, ReadIf::kCovered,
-                     [&](const meta::Reader& reader) { return reader.GetInode(inode); });
+bool RemoteMeta::HoldsNothing() {
+  if (open_.size() > 0 || !delegations_.IsEmpty()) return false;
+  const MutexLock lock(copyset_.inodes().mu);
+  return leases().Remaining() == Duration() && copyset_.inodes().List(&CachedInode::NeedsSession).empty();
 }
 
-// The lease cache is outdated for an inode that this mount has modified under a delegation, so it comes
-// second.
-std::optional<Result<meta::Inode>> RemoteMeta::CachedInode(InodeId inode) {
-  if (auto delegated = DelegatedInode(inode)) return WithAccessTime(*std::move(delegated));
-  if (auto cached = leases().Inode(inode)) return WithAccessTime(*std::move(cached));
-  return std::nullopt;
+std::optional<Result<meta::Inode>> RemoteMeta::FindInode(InodeId id, Right needed) {
+  RelockableMutexLock lock(copyset_.inodes().mu);
+  const CachedInode& entry = copyset_.inodes().Get(id);
+  std::optional<meta::Inode> inode;
+  if (entry.right() != Right::kDelegation) {
+    if (needed == Right::kLease) inode = leases().InodeLocked(entry);
+  } else if (delegations_.IsCurrent(*entry.delegated())) {
+    inode = entry.delegated()->inode;
+  } else {  // The read may have to wait for a renewal of the session, or for the return.
+    lock.Unlock();
+    auto read =
+        ReadLocally(id, ReadIf::kCovered, [&](const meta::Reader& reader) { return reader.GetInode(id); });
+    return read ? std::optional(WithAccessTime(*std::move(read))) : std::nullopt;
+  }
+  if (!inode) return std::nullopt;
+  entry.ApplyAccessTime(&*inode);
+  return *std::move(inode);
 }
 
 Duration RemoteMeta::AttrTtl(const meta::Inode& inode) {
@@ -215,8 +225,7 @@ std::optional<Result<meta::Inode>> RemoteMeta::LookupCached(InodeId parent, std:
   }
   if (!found) return std::nullopt;
   if (!found->inode) return Fail(Code::kNotFound);
-  if (auto inode = found->remote ? DelegatedInode(found->inode) : CachedInode(found->inode))
-    return WithAccessTime(*std::move(inode));
+  if (auto inode = FindInode(found->inode, found->remote ? Right::kDelegation : Right::kLease)) return inode;
   if (!found->remote) return std::nullopt;
   *remote = found->inode;
   return meta::Inode();
@@ -254,7 +263,7 @@ Status RemoteMeta::FetchInodes(std::span<meta::DirEntry* const> entries) {
   proto::GetInodesRequest request;
   std::vector<meta::DirEntry*> missing;
   for (meta::DirEntry* entry : entries) {
-    if (auto cached = CachedInode(entry->dentry.inode)) {
+    if (auto cached = FindInode(entry->dentry.inode)) {
       ASSIGN_OR_RETURN(entry->inode, *std::move(cached));
     } else {
       request.add_inode_id(entry->dentry.inode.value);
@@ -302,7 +311,7 @@ Result<meta::Inode> RemoteMeta::Reserve(PartitionId partition, uint32_t mode) {
 
 Result<meta::Inode> RemoteMeta::Execute(const meta::GetInodeOp& op) {
   const InodeId inode = op.inode;
-  if (auto cached = CachedInode(inode)) return *std::move(cached);
+  if (auto cached = FindInode(inode)) return *std::move(cached);
   auto describe = [](const proto::GetInodeResponse& r, LeaseCache::Facts* facts) {
     facts->inodes.push_back(FromWire(r.inode()));
   };
@@ -359,7 +368,7 @@ Result<std::vector<meta::DirEntry>> RemoteMeta::List(InodeId dir, uint64_t cooki
     auto page = meta::ReadDirOp{dir, cookie, max}.Evaluate(reader);
     for (size_t i = 0; page && with_inodes && i < page->size(); ++i) {
       (*page)[i].inode = reader.GetInode((*page)[i].dentry.inode).value_or(meta::Inode());
-      access_.Apply(&(*page)[i].inode);
+      copyset_.inodes().Get((*page)[i].inode.id).ApplyAccessTime(&(*page)[i].inode);
     }
     return page;
   });
@@ -407,7 +416,7 @@ Result<meta::Inode> RemoteMeta::Execute(const meta::SetAttrOp& op) {
 // Returns true only if the cached inode proves it.
 bool RemoteMeta::HasNoXattrs(InodeId inode) {
   constexpr uint32_t kAny = meta::kHasXattrs | meta::kHasDefaultAcl | meta::kHasAccessAcl;
-  const auto cached = CachedInode(inode);
+  const auto cached = FindInode(inode);
   return cached && *cached && ((*cached)->flags & kAny) == 0;
 }
 
@@ -434,7 +443,7 @@ Result<std::vector<meta::ChunkRecord>> RemoteMeta::GetChunkRecords(InodeId inode
       }))
     return *std::move(delegated);
   // Version 0 means that the file has never been written.
-  const auto attributes = leases().Inode(inode);
+  const Result<meta::Inode> attributes = FindInode(inode).value_or(Fail(Code::kNotFound));
   if (attributes && attributes->version == 0) return std::vector<meta::ChunkRecord>();
   const SteadyTime now = Clock::System().Steady();
   prefetch_.NoteDataRead(now);
@@ -643,21 +652,15 @@ Result<std::optional<meta::FileLock>> RemoteMeta::LockConflict(InodeId inode, co
 }
 
 Result<meta::Inode> RemoteMeta::OpenInode(InodeId inode) {
-  if (auto delegated = DelegatedInode(inode)) {
+  if (auto delegated = FindInode(inode, Right::kDelegation)) {
     if (*delegated) open_.OpenDelegated(inode);
-    return WithAccessTime(*std::move(delegated));
+    return *std::move(delegated);
   }
   ASSIGN_OR_RETURN(std::optional<meta::Inode> opened, open_.Open(inode));
   if (opened) return WithAccessTime(*std::move(opened));
   Result<meta::Inode> found = Execute(meta::GetInodeOp{inode});
   if (!found) open_.Close(inode);
   return found;
-}
-
-void RemoteMeta::WatchData(InodeId file) {
-  if (delegations_.Covers(file)) return open_.Watch(file, Duration::max());
-  const std::optional<meta::Inode> cached = leases().Peek(file);
-  open_.Watch(file, cached ? leases().RemainingTtl(*cached) : Duration());
 }
 
 Result<meta::Inode> RemoteMeta::CreateOpen(const meta::CreateOp& in) {

@@ -67,10 +67,8 @@ class RemoteMeta final {
 
   Result<meta::Inode> OpenInode(InodeId inode);
   void NoteClosed(InodeId inode) { open_.Close(inode); }
-  void WatchData(InodeId file);
-  void ConfirmWatch(InodeId file) {
-    if (!delegations_.Covers(file)) open_.ConfirmWatch(file);
-  }
+  void WatchData(InodeId file) { open_.Watch(file); }
+  void ConfirmWatch(InodeId file) { open_.ConfirmWatch(file); }
   void AwaitWatchers() { open_.AwaitNotices(); }
   Result<meta::Inode> CreateOpen(const meta::CreateOp& request);
   Status SetLock(InodeId inode, const meta::FileLock& lock);
@@ -94,10 +92,7 @@ class RemoteMeta final {
     return locks_.Inherit(predecessor, locks);
   }
   // Returns true if the end of the session would lose nothing but cached metadata.
-  bool HoldsNothing() {
-    return open_.IsEmpty() && locks_.IsEmpty() && access_.IsEmpty() && delegations_.IsEmpty() &&
-           leases().Remaining() == Duration();
-  }
+  bool HoldsNothing();
   void AddCounters(CounterSums& sums);
 
   // Commits the queued operations, and sends the buffered access times on a best-effort basis. Call it when
@@ -183,8 +178,9 @@ class RemoteMeta final {
   // Returns kFenced unless this result of SessionFor is still current. A local mutation can wait for so long
   // that it runs under a delegation of the next session.
   Status CheckLockSession(uint64_t session);
-  std::optional<Result<meta::Inode>> DelegatedInode(InodeId inode);
-  std::optional<Result<meta::Inode>> CachedInode(InodeId inode);
+  // Returns the attributes if the mount has at least the right `needed`.
+  std::optional<Result<meta::Inode>> FindInode(InodeId inode,
+                                               CachedInode::Right needed = CachedInode::Right::kLease);
   std::optional<Result<meta::Inode>> LookupCached(InodeId parent, std::string_view name, InodeId* remote);
   Result<meta::Inode> CreateUnnamed(proto::CreateInodeRequest request);
   bool Prefetch(InodeId dir);
