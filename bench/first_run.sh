@@ -40,6 +40,6 @@ report "make demo, until its first result" "$(awk '/^[0-9]+   .* [0-9]+\.[0-9][0
 report "make demo, until its end" $elapsed
 timed make test
 report "make test after it" $elapsed
-echo 'static_assert(true);' >>src/client/vfs/files.cc
+echo 'static_assert(true);' >>src/client/vfs/open_files.cc
 timed ninja -C "$(dirname build/*/curvefs-metaserver)" curvefs
 report "a change in the vfs, until it is linked" $elapsed

@@ -14,7 +14,6 @@
 #include "client/tree/snapshot_service.h"
 #include "client/tree/trash_expiry.h"
 #include "client/tree/walk_tree.h"
-#include "client/vfs/vfs_impl.h"
 #include "common/base/format.h"
 #include "store/foreign_store.h"
 
@@ -158,7 +157,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   options.vfs.control_uid = ::geteuid();
   if (stack_.cache != nullptr) options.vfs.lost_objects = [cache = stack_.cache] { return cache->lost(); };
 
-  vfs_ = std::make_unique<vfs::VfsImpl>(*meta_, *stack_.objects, options.data, options.vfs, clock);
+  vfs_ = vfs::MakeVfs(*meta_, *stack_.objects, options.data, options.vfs, clock);
   backend_->AttachVfs(*vfs_);
   const Status writable =
       read_only_               ? Status(Code::kReadOnly, "the mount is read-only")

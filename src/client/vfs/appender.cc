@@ -26,7 +26,8 @@ uint32_t TimerOf(InodeId inode) {
 }  // namespace
 
 // Stop all timers before any is destroyed, because a running one accesses `timers_`.
-Appender::~Appender() {
+void Appender::Stop() {
+  mu_.AssertHeld();  // Only Append adds a timer.
   for (auto& [number, timer] : timers_) timer.Stop();
 }
 

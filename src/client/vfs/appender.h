@@ -40,7 +40,8 @@ class Appender {
   // before destruction.
   Appender(Target& target, NodeTable& nodes, Duration window)
       : target_(target), nodes_(nodes), window_(window) {}
-  ~Appender();
+  ~Appender() { Stop(); }
+  void Stop();  // Ends the background stores. No other call may be running.
 
   // Appends `bytes` through `handle`, which may be 0. Unless `gather` is set, they are stored, or deferred
   // under a delegation, before the call returns. On failure they are discarded. Fails like Node::BeginWrite

@@ -1,5 +1,6 @@
+#include "client/vfs/kernel_cache.h"
+
 #include "client/cluster/request_context.h"
-#include "client/vfs/vfs_core.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
 #include "common/base/log.h"
@@ -31,20 +32,20 @@ void KernelCacheImpl::Attach(Kernel kernel) {
 }
 
 bool KernelCacheImpl::MayHaveDirtyPages(Node& node) const {
-  return attached_ && node.HasWriters() && (core_->options.kernel_times || node.MayBeMappedWritable());
+  return attached_ && node.HasWriters() && (state_.options.kernel_times || node.MayBeMappedWritable());
 }
 
 void KernelCacheImpl::Watch(Node& node) {
   if (InjectedBug("no_file_watch")) return;
   node.WithPages(std::mem_fn(&KernelPages::NoteWatched));
-  core_->meta.WatchData(node.id);
+  meta_.WatchData(node.id);
 }
 
 bool KernelCacheImpl::AwaitTruncation(Node& node, uint64_t length) {
-  const SteadyTime deadline = core_->clock.Steady() + 4 * KernelPages::kResumeTime;
-  for (SteadyTime now = core_->clock.Steady();
+  const SteadyTime deadline = clock_.Steady() + 4 * KernelPages::kResumeTime;
+  for (SteadyTime now = clock_.Steady();
        node.WithPages([&](KernelPages& pages) { return pages.IsTruncatingBelow(length, now); });
-       now = core_->clock.Steady()) {
+       now = clock_.Steady()) {
     if (now >= deadline) return false;
     AboutToBlock();
     SleepFor(std::chrono::milliseconds(1));
@@ -58,24 +59,23 @@ void KernelCacheImpl::BeginTruncation(Node& node, uint64_t length) {
 }
 
 void KernelCacheImpl::EndTruncation(Node& node) {
-  if (node.WithPages([&](KernelPages& pages) { return pages.EndTruncation(core_->clock.Steady()); }))
+  if (node.WithPages([&](KernelPages& pages) { return pages.EndTruncation(clock_.Steady()); }))
     WarnOfResize(node.id);
 }
 
 void KernelCacheImpl::NoteAppended(Node& node, uint64_t kernel_end) {
   if (node.appends.gathering || !node.WithPages(std::mem_fn(&KernelPages::was_read))) return;
-  if (const Result<meta::Inode> now = core_->Attributes(node); !now || kernel_end <= now->length) return;
-  node.WithPages([&](KernelPages& pages) { pages.NoteOvershoot(core_->clock.Steady()); });
+  if (const Result<meta::Inode> now = attributes_.Get(node); !now || kernel_end <= now->length) return;
+  node.WithPages([&](KernelPages& pages) { pages.NoteOvershoot(clock_.Steady()); });
   AboutToBlock();
   SleepFor(std::chrono::milliseconds(2));  // For the readers that have already started.
 }
 
 void KernelCacheImpl::AwaitAppliedAppends(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
-  const SteadyTime deadline = core_->clock.Steady() + 4 * KernelPages::kResumeTime;
-  while (node &&
-         node->WithPages([&](KernelPages& pages) { return pages.Overshoots(core_->clock.Steady()); })) {
-    if (core_->clock.Steady() >= deadline) return WarnOfResize(inode);
+  const NodeRef node = nodes_.Find(inode);
+  const SteadyTime deadline = clock_.Steady() + 4 * KernelPages::kResumeTime;
+  while (node && node->WithPages([&](KernelPages& pages) { return pages.Overshoots(clock_.Steady()); })) {
+    if (clock_.Steady() >= deadline) return WarnOfResize(inode);
     AboutToBlock();
     SleepFor(std::chrono::milliseconds(1));
   }
@@ -122,42 +122,41 @@ bool KernelCacheImpl::MayAppearExternally(InodeId parent, std::string_view) {
 }
 
 bool KernelCacheImpl::WritersMustWait() {
-  return core_->data.IsOverdrawn();
+  return state_.data.IsOverdrawn();
 }
 
 bool KernelCacheImpl::NeedsAdmission(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
+  const NodeRef node = nodes_.Find(inode);
   return node && node->HasWriters() && (node->quota.near || node->RefusesWrites() || WritersMustWait());
 }
 
 Result<bool> KernelCacheImpl::AdmitWrite(InodeId id, HandleId handle) {
-  VfsCore& c = *core_;
-  const NodeRef node = c.nodes.Find(id);
+  const NodeRef node = nodes_.Find(id);
   const std::optional<Handle> file = node ? node->FindHandle(handle) : std::nullopt;
   if (!file || !file->writes() || VirtualFiles::IsVirtual(id)) return false;
-  RETURN_IF_ERROR(c.data.WaitUntilWithinLimit());
+  RETURN_IF_ERROR(state_.data.WaitUntilWithinLimit());
   if (const Result<uint64_t> begun = node->BeginWrite(handle); !begun) return Fail(begun.error());
-  ASSIGN_OR_RETURN(const meta::Inode inode, c.Attributes(*node));
+  ASSIGN_OR_RETURN(const meta::Inode inode, attributes_.Get(*node));
   // The kernel does not know the immutable flag. It would accept the write, and fail only close(2). With
   // O_RDWR, the request may be for a read.
   if ((file->flags & O_ACCMODE) == O_WRONLY) RETURN_IF_ERROR(meta::CheckNotImmutable(inode));
-  RETURN_IF_ERROR(c.quotas.AdmitWrite(*node, /*extends=*/(file->flags & O_APPEND) != 0 || inode.length == 0));
+  RETURN_IF_ERROR(
+      state_.quotas.AdmitWrite(*node, /*extends=*/(file->flags & O_APPEND) != 0 || inode.length == 0));
   return node->quota.near.load();
 }
 
 bool KernelCacheImpl::HasWriters(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
+  const NodeRef node = nodes_.Find(inode);
   return node && node->HasWriters();
 }
 
 bool KernelCacheImpl::AclChangedWhileWritten(InodeId inode) {
-  const NodeRef node = core_->nodes.Find(inode);
+  const NodeRef node = nodes_.Find(inode);
   return node && node->acl_changed;
 }
 
 std::optional<StalePages> KernelCacheImpl::FindStalePages(const meta::Inode& now) {
-  VfsCore& c = *core_;
-  const NodeRef node = c.nodes.Find(now.id);
+  const NodeRef node = nodes_.Find(now.id);
   if (!node) return std::nullopt;
   const auto find = [&](const meta::Inode& inode) {
     return node->WithPages([&](KernelPages& pages) {
@@ -170,13 +169,13 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const meta::Inode& now
   // This mount's own concurrent write or commit can make the pages look stale, so check again.
   if (node->buffer() != nullptr)
     node->buffer()->AwaitCommit(Clock::System().Steady() + std::chrono::milliseconds(20));
-  auto newer = find(c.Attributes(*node).value_or(now));
+  auto newer = find(attributes_.Get(*node).value_or(now));
   if (newer && newer->length >= first->truncated_from) newer->truncated_from = 0;
   return WarnIfResized(*node, std::move(newer));
 }
 
 std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVersion& file) {
-  const NodeRef node = core_->nodes.Find(file.inode);
+  const NodeRef node = nodes_.Find(file.inode);
   if (!node) return std::nullopt;
   meta::Inode now;
   now.id = file.inode;
@@ -195,15 +194,14 @@ std::optional<StalePages> KernelCacheImpl::FindStalePages(const client::FileVers
 }
 
 bool KernelCacheImpl::GrowsOverStalePages(const meta::Inode& now) {
-  const NodeRef node = now.is_file() ? core_->nodes.Find(now.id) : NodeRef();
+  const NodeRef node = now.is_file() ? nodes_.Find(now.id) : NodeRef();
   return node && !InjectedBug("grow_over_stale_pages") &&
          node->WithPages([&](KernelPages& pages) { return pages.GrowsOverStalePages(now); });
 }
 
 void KernelCacheImpl::WarnIfReadIsDisturbed(Node& node) {
-  if (!core_->meta.shared() || !node.WithPages([&](KernelPages& pages) {
-        return !pages.awaits_retry() &&
-               pages.QuietTime(client::CallerThread(), core_->clock.Steady()) > Duration();
+  if (!meta_.shared() || !node.WithPages([&](KernelPages& pages) {
+        return !pages.awaits_retry() && pages.QuietTime(client::CallerThread(), clock_.Steady()) > Duration();
       }))
     return;
   WarnOfResize(node.id);
@@ -211,12 +209,12 @@ void KernelCacheImpl::WarnIfReadIsDisturbed(Node& node) {
 
 void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
   constexpr int kMaxWaits = 4;  // A short read and its retry cause one each.
-  const NodeRef node = core_->meta.shared() ? core_->nodes.Find(inode) : NodeRef();
+  const NodeRef node = meta_.shared() ? nodes_.Find(inode) : NodeRef();
   for (int waits = 0; node; ++waits) {
     if (waits == kMaxWaits) WarnIfReadIsDisturbed(*node);
     const Duration wait = node->WithPages([&](KernelPages& pages) {
       const Duration quiet =
-          waits < kMaxWaits ? pages.QuietTime(client::CallerThread(), core_->clock.Steady()) : Duration();
+          waits < kMaxWaits ? pages.QuietTime(client::CallerThread(), clock_.Steady()) : Duration();
       if (quiet == Duration() && begins_invalidation) pages.BeginInvalidation();
       return quiet;
     });
@@ -228,39 +226,38 @@ void KernelCacheImpl::AwaitQuiet(InodeId inode, bool begins_invalidation) {
 
 bool KernelCacheImpl::WasJustRecalled(InodeId file) const {
   const SteadyTime at = recalled_at_[file.value % recalled_at_.size()];
-  return at != SteadyTime() && core_->clock.Steady() < at + 4 * KernelPages::kResumeTime;
+  return at != SteadyTime() && clock_.Steady() < at + 4 * KernelPages::kResumeTime;
 }
 
 void KernelCacheImpl::NoteRecalled(InodeId inode) {
-  recalled_at_[inode.value % recalled_at_.size()] = core_->clock.Steady();
-  const NodeRef node = core_->nodes.Find(inode);
+  recalled_at_[inode.value % recalled_at_.size()] = clock_.Steady();
+  const NodeRef node = nodes_.Find(inode);
   if (!node) return;
   WarnIfReadIsDisturbed(*node);
-  node->WithPages([&](KernelPages& pages) { pages.NoteDisturbance(core_->clock.Steady()); });
+  node->WithPages([&](KernelPages& pages) { pages.NoteDisturbance(clock_.Steady()); });
 }
 
 bool KernelCacheImpl::HasRemoved(InodeId inode) {
-  return core_->nodes.IsOrphan(inode);
+  return nodes_.IsOrphan(inode);
 }
 
 void KernelCacheImpl::EndInvalidation(InodeId inode, bool spares_reads) {
-  if (const NodeRef node = core_->nodes.Find(inode))
-    node->WithPages([&](KernelPages& pages) { pages.EndInvalidation(spares_reads, core_->clock.Steady()); });
+  if (const NodeRef node = nodes_.Find(inode))
+    node->WithPages([&](KernelPages& pages) { pages.EndInvalidation(spares_reads, clock_.Steady()); });
 }
 
 void KernelCacheImpl::BeginExtension(InodeId inode) {
-  if (const NodeRef node = core_->nodes.Find(inode))
-    node->WithPages(std::mem_fn(&KernelPages::BeginExtension));
+  if (const NodeRef node = nodes_.Find(inode)) node->WithPages(std::mem_fn(&KernelPages::BeginExtension));
 }
 
 void KernelCacheImpl::EndExtension(InodeId inode) {
-  if (const NodeRef node = core_->nodes.Find(inode)) node->WithPages(std::mem_fn(&KernelPages::EndExtension));
+  if (const NodeRef node = nodes_.Find(inode)) node->WithPages(std::mem_fn(&KernelPages::EndExtension));
 }
 
 void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
   // A reader takes its pages before it checks the length, and the old last page ends in zeros.
   if (stale.grows) SleepFor(std::chrono::milliseconds(1));
-  const NodeRef node = stale.ranges.empty() ? core_->nodes.Find(stale.inode) : NodeRef();
+  const NodeRef node = stale.ranges.empty() ? nodes_.Find(stale.inode) : NodeRef();
   if (!node) return;
   AwaitTruncation(*node, stale.length);
   node->WithPages([&](KernelPages& pages) {
@@ -269,7 +266,7 @@ void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
 }
 
 bool KernelCacheImpl::TakeOverwrittenProgram(const meta::Inode& now) {
-  const NodeRef node = now.is_file() ? core_->nodes.Find(now.id) : NodeRef();
+  const NodeRef node = now.is_file() ? nodes_.Find(now.id) : NodeRef();
   if (!node || !node->IsProgramOverwritten(now.version, /*take=*/true)) return false;
   LogWarning(
       "another mount has overwritten a running program, which stops when it needs a page that is not cached",
@@ -278,27 +275,26 @@ bool KernelCacheImpl::TakeOverwrittenProgram(const meta::Inode& now) {
 }
 
 bool KernelCacheImpl::TruncatedSince(const StalePages& stale) {
-  const NodeRef node = core_->nodes.Find(stale.inode);
+  const NodeRef node = nodes_.Find(stale.inode);
   return node && node->WithPages([&](KernelPages& pages) { return pages.TruncatedSince(stale); });
 }
 
 void KernelCacheImpl::NotePagesInvalidated(const StalePages& stale) {
-  if (const NodeRef node = core_->nodes.Find(stale.inode)) node->NotePagesInvalidated(stale);
+  if (const NodeRef node = nodes_.Find(stale.inode)) node->NotePagesInvalidated(stale);
 }
 
 std::optional<Timestamp> KernelCacheImpl::MtimeForReader(const meta::Inode& now) {
-  const NodeRef node = core_->nodes.Find(now.id);
+  const NodeRef node = nodes_.Find(now.id);
   return node ? node->WithPages([&](KernelPages& pages) { return pages.MtimeForReader(now); }) : std::nullopt;
 }
 
 Duration KernelCacheImpl::AttrTtl(const meta::Inode& inode) {
-  if (inode.id == core_->meta.root()) core_->root.Update(inode);
-  if (const NodeRef node =
-          inode.is_file() ? core_->nodes.FindOrExpectLength(inode.id, inode.length) : NodeRef()) {
+  if (inode.id == meta_.root()) state_.root.Update(inode);
+  if (const NodeRef node = inode.is_file() ? nodes_.FindOrExpectLength(inode.id, inode.length) : NodeRef()) {
     const bool uncacheable = node->WithPages([&](KernelPages& pages) {
       pages.NoteAttributes(inode);
       const auto stale = pages.FindStalePages(inode);
-      const SteadyTime now = core_->clock.Steady();
+      const SteadyTime now = clock_.Steady();
       return pages.AwaitsShortRead(inode, now) || (stale && !stale->only_appended) ||
              pages.QuietTime(0, now) > Duration();
     });
@@ -307,15 +303,15 @@ Duration KernelCacheImpl::AttrTtl(const meta::Inode& inode) {
   // An attribute invalidation blocks on an inode that the kernel is evicting. Inodes that can be evicted at
   // any moment are therefore never cached, and never need one.
   if (VirtualFiles::IsVirtual(inode.id) || inode.nlink == 0) return {};
-  return core_->meta.AttrTtl(inode);
+  return meta_.AttrTtl(inode);
 }
 
 Duration KernelCacheImpl::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
-  return core_->meta.NameTtl(dir, name, inode);
+  return meta_.NameTtl(dir, name, inode);
 }
 
 void KernelCacheImpl::WatchAttributes(client::AttributeWatcher watcher) {
-  core_->meta.WatchAttributes(std::move(watcher));
+  meta_.WatchAttributes(std::move(watcher));
 }
 
 void KernelCacheImpl::WatchExternalChanges(ExternalWatcher watcher) {

@@ -251,7 +251,7 @@ class Node {
   // Excludes the kernel's writeback from a truncation of a shared file. Held during I/O.
   Mutex truncation_mu;
   std::atomic<uint64_t> truncations = 0;       // They can drop dirty data without changing the version.
-  std::atomic<uint64_t> deferred_length = 0;   // See VfsCore::DeferLength. Changed under the flush lock.
+  std::atomic<uint64_t> deferred_length = 0;   // See ExtentEditor::DeferLength. Changed under the flush lock.
   std::atomic<uint32_t> pending_writes = 0;    // They have checked the locks, and may not be buffered yet.
   std::atomic<bool> failure_reported = false;  // A call has reported that the dirty data is not stored.
   std::atomic<bool> acl_changed = false;       // An ACL may have changed the mode while the file had writers.

@@ -37,10 +37,6 @@
 #include "meta/model/file_locks.h"
 #include "meta/model/records.h"
 
-namespace curvefs::data {
-class DataCache;
-}
-
 namespace curvefs::vfs {
 
 // The credentials of the process that made a request.
@@ -277,12 +273,12 @@ class KernelCache {
   }
 };
 
-struct VfsCore;
+class VfsImpl;
 
 // The settings, reports and maintenance of a running Vfs, for commands and for the mount process.
 class Admin {
  public:
-  explicit Admin(VfsCore* core) : core_(core) {}
+  explicit Admin(VfsImpl& vfs) : vfs_(vfs) {}
 
   // Records that the kernel mount was remounted read-only, or writable again. The kernel rejects writes
   // itself; while this is set, the Vfs also stops updating access times.
@@ -311,7 +307,7 @@ class Admin {
   void PrepareHandover();
 
  private:
-  VfsCore* const core_;
+  VfsImpl& vfs_;
   std::atomic<bool> remounted_read_only_{false};
 };
 
@@ -463,5 +459,10 @@ class Vfs {
   // Makes everything durable and stops background work. Afterwards the object may only be destroyed.
   virtual Status Shutdown() = 0;
 };
+
+// Returns the Vfs of a standalone or a cluster file system. `meta`, `objects` and `clock` must outlive it.
+// Call Shutdown() before destroying it, or dirty data may be lost.
+std::unique_ptr<Vfs> MakeVfs(client::MetaClient& meta, object::ObjectStore& objects,
+                             data::DataOptions data_options, VfsOptions options, const Clock& clock);
 
 }  // namespace curvefs::vfs

@@ -1,7 +1,8 @@
-// VfsImpl: construction, attributes, extended attributes and statfs.
+#include "client/vfs/attribute_calls.h"
+
 #include <algorithm>
 
-#include "client/vfs/vfs_core.h"
+#include "client/vfs/process_info.h"
 #include "common/base/foreign_object.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
@@ -87,35 +88,20 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
 
 }  // namespace
 
-VfsImpl::VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
-                 VfsOptions options, const Clock& clock)
-    : core_(std::make_unique<VfsCore>(meta, objects, data_options, std::move(options), clock)) {}
-
-VfsImpl::~VfsImpl() = default;
-
-KernelCache& VfsImpl::kernel_cache() {
-  return core_->kernel_cache;
+Result<meta::Inode> AttributeCalls::GetAttr(InodeId inode) {
+  state_.Count(OperationKind::kGetAttr);
+  if (inode == meta_.root()) return state_.root.GetInode();
+  return attributes_.Get(inode);
 }
 
-Admin& VfsImpl::admin() {
-  return core_->admin;
-}
-
-Result<meta::Inode> VfsImpl::GetAttr(InodeId inode) {
-  core_->Count(OperationKind::kGetAttr);
-  if (inode == core_->meta.root()) return core_->root.GetInode();
-  return core_->Attributes(inode);
-}
-
-Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kSetAttr);
-  RETURN_IF_ERROR(c.CheckWritable(id));
-  const NodeRef node = c.nodes.Activate(id);
-  RETURN_IF_ERROR(c.appender.Store(*node));
+Result<meta::Inode> AttributeCalls::SetAttributes(const Caller& caller, InodeId id, const SetAttr& change) {
+  state_.Count(OperationKind::kSetAttr);
+  RETURN_IF_ERROR(state_.CheckWritable(id));
+  const NodeRef node = nodes_.Activate(id);
+  RETURN_IF_ERROR(state_.appender.Store(*node));
   if (change.what & SetAttr::kCtime)
-    c.clock.ObserveKernelTime(change.ctime);  // Only the kernel can set the ctime.
-  Timestamp now = c.clock.Wall();
+    state_.clock.ObserveKernelTime(change.ctime);  // Only the kernel can set the ctime.
+  Timestamp now = state_.clock.Wall();
   meta::SetAttrOp request{.inode = id};
   if (change.what & SetAttr::kMode) request.mode = change.mode;
   if (change.what & SetAttr::kUid) request.uid = change.uid;
@@ -127,15 +113,16 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   if (change.what & SetAttr::kCtime) request.ctime = change.ctime;
   request.kill_suid_gid = (change.what & SetAttr::kKillSuidGid) != 0;
   const bool resized = (change.what & SetAttr::kSize) != 0;
-  if (!resized) (void)c.CommitDeferredLength(*node);  // It would undo a concurrent change of the times.
+  if (!resized)
+    (void)durability_.CommitDeferredLength(*node);  // It would undo a concurrent change of the times.
   // The metadata operation checks this too, but it may be deferred, and it cannot recognize the present time.
-  ASSIGN_OR_RETURN(const meta::Inode committed, c.meta.GetInode(id));
+  ASSIGN_OR_RETURN(const meta::Inode committed, meta_.GetInode(id));
   if ((committed.flags & meta::kSuperseded) != 0 && !change.by_handle) return Fail(Code::kStale);
   if (!meta::CheckUnprotected(committed).ok()) {
     // The kernel sends the times of earlier writes, and would fail close(2) if they were refused.
     const bool after_writes = change.what == (SetAttr::kMtime | SetAttr::kCtime) &&
                               change.mtime == change.ctime && change.by_handle;
-    if (after_writes && !meta::CheckNotImmutable(committed).ok()) return c.Attributes(id);
+    if (after_writes && !meta::CheckNotImmutable(committed).ok()) return attributes_.Get(id);
     // Linux allows setting both times of an append-only inode to the present, but not just one.
     if (!after_writes && request.atime.has_value() != request.mtime.has_value())
       return Fail(Code::kNotPermitted);
@@ -145,11 +132,11 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   // After each unlink(2), the kernel sends the file's new ctime. It is not worth storing if nothing can read
   // it.
   if (committed.nlink == 0 && change.what == (SetAttr::kMtime | SetAttr::kCtime) &&
-      change.mtime == committed.mtime && !c.nodes.IsOpen(*node))
-    return c.Attributes(*node);
+      change.mtime == committed.mtime && !nodes_.IsOpen(*node))
+    return attributes_.Get(*node);
   auto check_owner = [&]() -> Status {
-    if (!request.uid && !request.gid && !c.meta.shared()) return {};
-    ASSIGN_OR_RETURN(const meta::Inode current, c.Attributes(id));
+    if (!request.uid && !request.gid && !meta_.shared()) return {};
+    ASSIGN_OR_RETURN(const meta::Inode current, attributes_.Get(id));
     // The kernel checked permissions against its cached owner, but another mount may have changed the owner
     // since. Clearing set-id bits is exempt: kernels before 5.12 do that on behalf of a writer, who need not
     // own the file.
@@ -159,7 +146,7 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
     const bool as_owner =
         (request.mode && !drops_bits) || (change.what & (SetAttr::kAtime | SetAttr::kMtime)) != 0;
     const Capability instead = as_owner ? Capability::kFowner : Capability::kChown;
-    if (c.meta.shared() && (as_owner || request.uid || request.gid) &&
+    if (meta_.shared() && (as_owner || request.uid || request.gid) &&
         !MayActAsOwner(caller, current, instead))
       return Code::kNotPermitted;
     if (request.uid || request.gid) request.caller_in_group = InGroup(caller, current.gid);
@@ -167,133 +154,128 @@ Result<meta::Inode> VfsImpl::SetAttributes(const Caller& caller, InodeId id, con
   };
   // Flush first, which can be slow, so that the ownership check below is not stale when it is used.
   if (caller.uid != 0 && (request.mode || request.uid || request.gid) && node->GetUncommitted().written &&
-      !c.meta.IsDelegated(id))
-    c.FlushAttributes(*node);
+      !meta_.IsDelegated(id))
+    attributes_.FlushAttributes(*node);
   // The new owner's quota must count the buffered data now, or it could refuse that data later.
-  if ((request.uid || request.gid) && node->GetUncommitted().end > 0 && c.meta.quotas().HasQuotas(id)) {
-    ASSIGN_OR_RETURN(const meta::Inode current, c.meta.GetInode(id));
+  if ((request.uid || request.gid) && node->GetUncommitted().end > 0 && meta_.quotas().HasQuotas(id)) {
+    ASSIGN_OR_RETURN(const meta::Inode current, meta_.GetInode(id));
     if (request.uid.value_or(current.uid) != current.uid || request.gid.value_or(current.gid) != current.gid)
-      RETURN_IF_ERROR(c.FlushFirst(*node));
+      RETURN_IF_ERROR(durability_.FlushFirst(*node));
   }
   RETURN_IF_ERROR(check_owner());
   ASSIGN_OR_RETURN(const bool with_data,
-                   !resized && c.meta.shared() ? c.SetAttributesWithData(*node, &request) : false);
+                   !resized && meta_.shared() ? attributes_.SetAttributesWithData(*node, &request) : false);
   Result<meta::Inode> inode = Fail(Code::kInvalid);
   if (resized) {
     request.size = change.size;
-    inode = c.Truncate(*node, request, change.handle);
-    if (inode && request.kill_suid_gid) inode = c.DropForeignSetgid(caller, *std::move(inode));
-    if (inode) inode = c.View(*node, [&] { return inode; });
+    inode = extents_.Truncate(*node, request, change.handle);
+    if (inode && request.kill_suid_gid) inode = attributes_.DropForeignSetgid(caller, *std::move(inode));
+    if (inode) inode = attributes_.View(*node, [&] { return inode; });
   } else if (with_data) {
-    inode = c.Attributes(*node);
+    inode = attributes_.Get(*node);
   } else {
     // The mutation supersedes some of the uncommitted state, but a flush may commit the rest meanwhile.
     const bool dirty = node->GetUncommitted().end > 0;
-    inode = c.ExecuteSetAttr(*node, request);
-    if (inode && dirty) inode = c.Attributes(*node);
+    inode = attributes_.ExecuteSetAttr(*node, request);
+    if (inode && dirty) inode = attributes_.Get(*node);
   }
-  if (inode) c.nodes.NoteChange(*node, {});
+  if (inode) nodes_.NoteChange(*node, {});
   return inode;
 }
 
-Status VfsImpl::SetProtection(InodeId id, uint32_t flags) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kSetAttr);
-  RETURN_IF_ERROR(c.CheckWritable(id));
-  RETURN_IF_ERROR(c.Store(*c.nodes.Activate(id), /*for_writer=*/false));
-  const auto set = c.meta.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
-  if (set) c.nodes.NoteChange(id);
+Status AttributeCalls::SetProtection(InodeId id, uint32_t flags) {
+  state_.Count(OperationKind::kSetAttr);
+  RETURN_IF_ERROR(state_.CheckWritable(id));
+  RETURN_IF_ERROR(durability_.Store(*nodes_.Activate(id), /*for_writer=*/false));
+  const auto set = meta_.Execute(meta::SetAttrOp{.inode = id, .protection = flags});
+  if (set) nodes_.NoteChange(id);
   return StatusOnly(set);
 }
 
-Status VfsImpl::SetXattr(const Caller& caller, InodeId inode, std::string_view name, std::string_view value,
-                         bool create, bool replace, bool kill_sgid) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kSetXattr);
-  RETURN_IF_ERROR(c.CheckWritable(inode));
+Status AttributeCalls::SetXattr(const Caller& caller, InodeId inode, std::string_view name,
+                                std::string_view value, bool create, bool replace, bool kill_sgid) {
+  state_.Count(OperationKind::kSetXattr);
+  RETURN_IF_ERROR(state_.CheckWritable(inode));
   if (name.starts_with("curvefs.")) return Code::kNotPermitted;
   RETURN_IF_ERROR(CheckXattrName(name));
-  const NodeRef node = c.nodes.Activate(inode);
+  const NodeRef node = nodes_.Activate(inode);
   if (name == meta::kAclAccess && node->HasWriters()) node->acl_changed = true;
   // `cp -p` sets the mode through a minimal ACL. As a mode change, it can be committed with the file data.
   if (const auto mode =
-          name == meta::kAclAccess && !replace ? c.ModeInsteadOfAcl(*node, value) : std::nullopt) {
+          name == meta::kAclAccess && !replace ? attributes_.ModeInsteadOfAcl(*node, value) : std::nullopt) {
     const auto set = SetAttributes(caller, inode, {.what = SetAttr::kMode, .mode = *mode});
     return StatusOnly(set);
   }
   // An ACL changes the mode, and a change of owner removes capabilities, so deferred attributes must be
   // committed first.
-  if (!name.starts_with("user.") && node->GetUncommitted().attributes) c.FlushAttributes(*node);
-  auto r = c.meta.Execute(meta::SetXattrOp{.inode = inode,
-                                           .name = name,
-                                           .value = value,
-                                           .create = create,
-                                           .replace = replace,
-                                           .kill_sgid = kill_sgid});
-  if (r) c.nodes.NoteChange(*node, {});
+  if (!name.starts_with("user.") && node->GetUncommitted().attributes) attributes_.FlushAttributes(*node);
+  auto r = meta_.Execute(meta::SetXattrOp{.inode = inode,
+                                          .name = name,
+                                          .value = value,
+                                          .create = create,
+                                          .replace = replace,
+                                          .kill_sgid = kill_sgid});
+  if (r) nodes_.NoteChange(*node, {});
   return StatusOnly(r);
 }
 
-Result<std::string> VfsImpl::GetXattr(InodeId id, std::string_view name) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kGetXattr);
+Result<std::string> AttributeCalls::GetXattr(InodeId id, std::string_view name) {
+  state_.Count(OperationKind::kGetXattr);
   if (VirtualFiles::IsVirtual(id)) return Fail(Code::kNoAttribute);
   if (name == kInodeXattr) {
-    ASSIGN_OR_RETURN(meta::Inode inode, c.Attributes(id));
+    ASSIGN_OR_RETURN(meta::Inode inode, attributes_.Get(id));
     std::vector<meta::ChunkRecord> records;
     constexpr uint64_t kMaxScannedBytes = uint64_t{16} << 30;  // Limits the scan of a file with more data.
     const uint64_t length = inode.bytes > kMaxScannedBytes ? kMaxScannedBytes : inode.length;
     if (inode.is_file()) {
-      ASSIGN_OR_RETURN(records, c.meta.GetChunkRecords(id, 0, length));
+      ASSIGN_OR_RETURN(records, meta_.GetChunkRecords(id, 0, length));
     }
-    return DescribeInode(c.meta.object_fs(), c.layout, inode, records, length < inode.length);
+    return DescribeInode(meta_.object_fs(), state_.layout, inode, records, length < inode.length);
   }
   if (name.starts_with(kUsagePrefix)) {
     const std::string_view what = name.substr(kUsagePrefix.size());
-    ASSIGN_OR_RETURN(meta::Inode inode, c.meta.GetInode(id));
+    ASSIGN_OR_RETURN(meta::Inode inode, meta_.GetInode(id));
     if (!inode.is_dir()) return Fail(Code::kNoAttribute);
     if (what != "rfiles" && what != "rsubdirs" && what != "rbytes" && what != "rentries")
       return Fail(Code::kNoAttribute);
-    ASSIGN_OR_RETURN(client::DirUsage u, c.admin.DirectoryUsage(id));
+    ASSIGN_OR_RETURN(client::DirUsage u, state_.admin.DirectoryUsage(id));
     return std::to_string(what == "rfiles"     ? u.files
                           : what == "rsubdirs" ? u.subdirs
                           : what == "rbytes"   ? u.bytes
                                                : u.entries());
   }
   RETURN_IF_ERROR(CheckXattrName(name));
-  if (id == c.meta.root() && name == meta::kAclAccess) return c.root.GetAccessAcl();
-  return c.meta.Execute(meta::GetXattrOp{id, name});
+  if (id == meta_.root() && name == meta::kAclAccess) return state_.root.GetAccessAcl();
+  return meta_.Execute(meta::GetXattrOp{id, name});
 }
 
-Result<std::string> VfsImpl::ListXattr(const Caller& caller, InodeId inode) {
-  core_->Count(OperationKind::kListXattr);
+Result<std::string> AttributeCalls::ListXattr(const Caller& caller, InodeId inode) {
+  state_.Count(OperationKind::kListXattr);
   if (VirtualFiles::IsVirtual(inode)) return std::string();
-  ASSIGN_OR_RETURN(std::string names, core_->meta.Execute(meta::ListXattrsOp{inode}));
+  ASSIGN_OR_RETURN(std::string names, meta_.Execute(meta::ListXattrsOp{inode}));
   return VisibleXattrs(names, caller.uid == 0);
 }
 
-Status VfsImpl::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kRemoveXattr);
-  RETURN_IF_ERROR(c.CheckWritable(inode));
+Status AttributeCalls::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {
+  state_.Count(OperationKind::kRemoveXattr);
+  RETURN_IF_ERROR(state_.CheckWritable(inode));
   RETURN_IF_ERROR(CheckXattrName(name));
-  auto r = c.meta.Execute(meta::RemoveXattrOp{inode, name});
-  if (r) c.nodes.NoteChange(inode);
+  auto r = meta_.Execute(meta::RemoveXattrOp{inode, name});
+  if (r) nodes_.NoteChange(inode);
   return StatusOnly(r);
 }
 
-Result<StatFs> VfsImpl::GetStatFs(InodeId inode) {
-  VfsCore& c = *core_;
-  c.Count(OperationKind::kStatFs);
+Result<StatFs> AttributeCalls::GetStatFs(InodeId inode) {
+  state_.Count(OperationKind::kStatFs);
   // Read before the usage, so that data stored in between is not missed.
-  const uint64_t dirty_bytes = c.data.unstored_bytes();
-  ASSIGN_OR_RETURN(const DiskSpace space, c.objects.Space());
-  ASSIGN_OR_RETURN(const client::MetaUsage usage, c.meta.quotas().Usage());
+  const uint64_t dirty_bytes = state_.data.unstored_bytes();
+  ASSIGN_OR_RETURN(const DiskSpace space, state_.objects.Space());
+  ASSIGN_OR_RETURN(const client::MetaUsage usage, meta_.quotas().Usage());
   auto left = [](uint64_t limit, uint64_t used) { return limit > used ? limit - used : 0; };
   std::vector<client::Limit> limits;
-  if (!VirtualFiles::IsVirtual(inode)) limits = c.meta.LimitsAbove(inode);
+  if (!VirtualFiles::IsVirtual(inode)) limits = meta_.LimitsAbove(inode);
   // Without announced lengths, the file system's usage covers stored data only.
-  if (!limits.empty() && limits.back().dir == kRootInode && !c.meta.quotas().tracks_usage())
+  if (!limits.empty() && limits.back().dir == kRootInode && !meta_.quotas().tracks_usage())
     limits.back().used.bytes += dirty_bytes;
   auto bytes = std::ranges::find_if(limits, [](const client::Limit& l) { return l.quota.bytes > 0; });
 
