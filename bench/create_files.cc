@@ -7,8 +7,8 @@
 #include <cstdio>
 #include <string>
 
-#include "client/cluster/cluster_meta.h"
-#include "client/cluster/mds/mds_client.h"
+#include "client/meta/cluster_meta.h"
+#include "client/meta/mds/mds_client.h"
 #include "common/base/format.h"
 
 namespace curvefs {

@@ -11,9 +11,9 @@
 #include "common/base/clock.h"
 #include "common/base/disk.h"
 #include "common/base/limits.h"
-#include "store/s3/client.h"
+#include "store/cloud/client.h"
 
-namespace curvefs::object::s3 {
+namespace curvefs::store::cloud {
 namespace {
 
 constexpr size_t kObjects = 64;
@@ -74,12 +74,12 @@ int Main(const std::string& endpoint, const std::string& bucket, int threads, in
 }
 
 }  // namespace
-}  // namespace curvefs::object::s3
+}  // namespace curvefs::store::cloud
 
 int main(int argc, char** argv) {
   if (argc != 5) {
     std::fprintf(stderr, "usage: s3_limit ENDPOINT BUCKET THREADS SECONDS\n");
     return 2;
   }
-  return curvefs::object::s3::Main(argv[1], argv[2], std::atoi(argv[3]), std::atoi(argv[4]));
+  return curvefs::store::cloud::Main(argv[1], argv[2], std::atoi(argv[3]), std::atoi(argv[4]));
 }

@@ -17,7 +17,7 @@ import time
 SOURCES = pathlib.Path(__file__).resolve().parent.parent / "src"
 MEASURED = ("client", "meta", "server")
 # The simulator does not run the code above the Vfs.
-UNSIMULATED = ("client/fuse", "client/mount", "client/library", "client/host", "client/setup")
+UNSIMULATED = ("client/fuse", "client/mount", "client/library", "client/local_state", "client/options")
 CPU_SECONDS_PER_RUN = 60
 BUG_LIST = SOURCES.parent / "docs/reference/injected-bugs.md"
 CPU_SECONDS_PER_BUG = 600  # Five minutes on two cores.

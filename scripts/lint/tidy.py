@@ -26,7 +26,7 @@ EXEMPT = {
     # These convert the errors of system calls and libnbd to Status.
     "src/meta/kv/scratch_memory.cc": "errno",
     "src/common/net/grpc/unary_client.cc": "errno",
-    "src/store/s3/credential_providers.cc": "errno",
+    "src/store/cloud/credential_providers.cc": "errno",
     "src/store/volume/block_device.cc": "errno",
     "src/store/volume/nbd_device.cc": "errno",
     "src/store/volume/volume.cc": "errno",

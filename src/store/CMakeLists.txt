@@ -1,7 +1,7 @@
 find_package(CURL REQUIRED)
-curvefs_folder(object DIRS . cache codec s3 volume USES curvefs_base CURL::libcurl OpenSSL::SSL pugixml lz4 zstd)
+curvefs_folder(object DIRS . cache cloud codec volume USES curvefs_base CURL::libcurl OpenSSL::SSL pugixml lz4 zstd)
 # The simulator has its own definition of this class.
-set_source_files_properties(s3/transport.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(cloud/transport.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 curvefs_label_cases(object long DiskCacheModel.* *Contract.ReadsEverySizeAndRange/* *Contract.EnforcesSizeLimits/*
                     *.ChangesToEncryptedObjectAreDetected *.RequestsAfterATimeoutFailFast*)

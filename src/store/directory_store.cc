@@ -16,7 +16,7 @@
 #include "store/object_lru.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr uint64_t kObjectsPerDir = 4096;
@@ -477,4 +477,4 @@ std::unique_ptr<ObjectStore> MakeCacheDirectoryStore(Disk& disk, std::string dir
   return std::make_unique<DirectoryStore>(disk, std::move(dir), open_files, /*replaces=*/true);
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

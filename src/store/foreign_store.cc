@@ -4,10 +4,10 @@
 
 #include "common/base/bytes.h"
 #include "common/base/limits.h"
+#include "store/cloud/encoding.h"
 #include "store/forwarding_store.h"
-#include "store/s3/encoding.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 class ForeignStore final : public ForwardingStore {
@@ -39,7 +39,7 @@ ObjectName ForeignBlockName(const std::string& object, uint64_t object_size, uin
   std::string identity = object;
   PutBe(&identity, object_size, 8);
   PutBe(&identity, begin, 8);
-  const std::string hash = s3::Hasher::Sha256().Add({BufferSlice::CopyOf(identity)}).Finish();
+  const std::string hash = cloud::Hasher::Sha256().Add({BufferSlice::CopyOf(identity)}).Finish();
   ByteReader bits(hash);
   return {.object_id =
               ObjectId(kFirstForeignObjectId + bits.Be(3) % (kFirstBackupObjectId - kFirstForeignObjectId)),
@@ -55,4 +55,4 @@ std::unique_ptr<ObjectStore> MakeForeignStore(std::unique_ptr<ObjectStore> inner
   return std::make_unique<ForeignStore>(std::move(inner), std::move(read));
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -8,7 +8,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // The names of foreign blocks have the ids from this value up to those of backups.
 inline constexpr uint64_t kFirstForeignObjectId = kFirstBackupObjectId - (1 << 20);
@@ -23,4 +23,4 @@ using ForeignReader = std::function<Status(const ForeignBlock&, uint64_t offset,
 // Returns a store that reads foreign blocks with `read`, and passes everything else to `inner`.
 std::unique_ptr<ObjectStore> MakeForeignStore(std::unique_ptr<ObjectStore> inner, ForeignReader read);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -7,7 +7,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 class ForwardingStore : public ObjectStore {
  public:
@@ -38,4 +38,4 @@ class ForwardingStore : public ObjectStore {
   const std::unique_ptr<ObjectStore> inner_;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -7,7 +7,7 @@
 #include "common/base/cancellation.h"
 #include "common/base/log.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 LazyStore::LazyStore(std::unique_ptr<ObjectStore> inner, LazyStoreOptions options, Status why)
     : ForwardingStore(std::move(inner)), options_(std::move(options)), last_error_(std::move(why)) {
@@ -99,4 +99,4 @@ Status LazyStore::ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_
   return inner_->ListDetails(from, visit, foreign);
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

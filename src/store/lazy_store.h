@@ -14,7 +14,7 @@
 #include "common/base/mutex.h"
 #include "store/forwarding_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 struct LazyStoreOptions {
   // Checks that the store works and belongs to this file system. Called by one thread at a time; may block.
@@ -63,4 +63,4 @@ class LazyStore final : public ForwardingStore {
   DeferredTask prober_{options_.initial_backoff, [this] { Probe(); }};
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -5,7 +5,7 @@
 #include "common/base/format.h"
 #include "store/forwarding_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr Duration kStoreErrorLifetime = std::chrono::minutes(5);
@@ -116,4 +116,4 @@ std::unique_ptr<ObjectStore> MakeMeteredStore(std::unique_ptr<ObjectStore> store
   return std::make_unique<MeteredStore>(std::move(store), meter);
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

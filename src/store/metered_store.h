@@ -11,7 +11,7 @@
 #include "common/base/mutex.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Thread-safe.
 class StoreMeter {
@@ -51,4 +51,4 @@ class StoreMeter {
 // Returns a store that forwards to `store`. `meter` must outlive it.
 std::unique_ptr<ObjectStore> MakeMeteredStore(std::unique_ptr<ObjectStore> store, StoreMeter& meter);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

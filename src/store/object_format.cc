@@ -6,7 +6,7 @@
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // The digest covers the length as well as the table, so that it changes if the object is truncated or
@@ -120,4 +120,4 @@ Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail) {
   return table;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -13,7 +13,7 @@
 #include "common/base/limits.h"
 #include "common/base/status.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 inline constexpr std::string_view kObjectMagic{"CFSOBJ1\0", 8};
 inline constexpr uint32_t kObjectVersion = 1;
@@ -59,4 +59,4 @@ ChecksumTable ComputeChecksums(const BufferList& data);
 // object's name to the message.
 Result<ChecksumTable> ParseTrailer(uint64_t file_bytes, std::string_view tail);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

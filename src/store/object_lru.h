@@ -10,7 +10,7 @@
 #include "common/base/mutex.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Thread-safe. An evicted value exists until its last user releases it.
 template <typename T>
@@ -89,4 +89,4 @@ class ObjectLru {
   std::optional<DeferredTask> expiry_;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -4,7 +4,7 @@
 
 #include <thread>
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 using namespace std::chrono_literals;
@@ -55,4 +55,4 @@ TEST(ObjectLru, EvictsIdleValues) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -6,7 +6,7 @@
 #include "common/base/format.h"
 #include "common/base/timed_calls.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 std::string ObjectName::ToString() const {
   return fmt::format("{}_{}_{}_{}_{}", object_id.value, block, compaction, fs.value, inode.value);
@@ -96,4 +96,4 @@ Result<std::shared_ptr<Buffer>> ObjectStore::ReadWhole(const ObjectName& name, u
   return ReadIntoNewBuffer(stat.size, [&](char* out) { return Read(name, digest, 0, out, stat.size); });
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -27,7 +27,7 @@
 #include "common/base/volume_extent.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // The bytes [offset, offset + size) of a foreign object. See foreign_store.h.
 struct ForeignBlock {
@@ -73,8 +73,8 @@ struct ObjectNameHash {
   }
 };
 
-// The objects of metadata backups have ids from this value upward (client/tree/backup.h). No file refers to
-// them.
+// The objects of metadata backups have ids from this value upward (client/features/backup/backup.h). No file
+// refers to them.
 inline constexpr uint64_t kFirstBackupObjectId = uint64_t{1} << 63;
 inline bool IsBackupObject(const ObjectName& name) {
   return name.object_id.value >= kFirstBackupObjectId;
@@ -176,4 +176,4 @@ Status ObjectTooLarge(const ObjectName& name);  // The kTooBig error of Put.
 // Returns `error` with the object's name in front of its message.
 Status WithObjectName(const ObjectName& name, const Status& error);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

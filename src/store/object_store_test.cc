@@ -9,10 +9,10 @@
 
 #include "common/base/limits.h"
 #include "store/cache/disk_cache_store.h"
+#include "store/cloud/store.h"
 #include "store/codec/codec_store.h"
 #include "store/object_format.h"
 #include "store/objects_test.h"
-#include "store/s3/store.h"
 #include "test/support/fake_allocator.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_device.h"
@@ -20,7 +20,7 @@
 #include "test/support/s3_server.h"
 #include "test/support/sim_disk.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 std::string RandomBytes(size_t n, uint32_t seed = 1) {
@@ -55,26 +55,26 @@ enum class Kind {
 };
 
 std::unique_ptr<ObjectStore> S3StoreOn(test::S3Server& server) {
-  s3::ClientOptions options;
+  cloud::ClientOptions options;
   options.bucket = "bucket";
-  options.endpoint = *s3::Endpoint::Parse(server.endpoint());
+  options.endpoint = *cloud::Endpoint::Parse(server.endpoint());
   options.region = "test-region-1";
-  auto client = s3::Client::Make(
-      options, [] { return s3::Credentials{"TESTACCESSKEY", "test/secret+key", ""}; }, Clock::System());
-  return s3::MakeS3Store(*std::move(client), {"bucket", "some/prefix"});
+  auto client = cloud::Client::Make(
+      options, [] { return cloud::Credentials{"TESTACCESSKEY", "test/secret+key", ""}; }, Clock::System());
+  return cloud::MakeS3Store(*std::move(client), {"bucket", "some/prefix"});
 }
 
 // CONTRACT_STORE is the URL of a bucket, whose endpoint and credentials are also in the environment.
 std::unique_ptr<ObjectStore> ExternalStore(const std::string& prefix) {
-  const auto location = s3::Location::Parse(std::getenv("CONTRACT_STORE") + ("/" + prefix)).value();
-  const s3::CredentialFinder& finder = s3::CredentialsOf(location.provider);
-  s3::ClientOptions options{.provider = location.provider, .bucket = location.bucket};
+  const auto location = cloud::Location::Parse(std::getenv("CONTRACT_STORE") + ("/" + prefix)).value();
+  const cloud::CredentialFinder& finder = cloud::CredentialsOf(location.provider);
+  cloud::ClientOptions options{.provider = location.provider, .bucket = location.bucket};
   options.endpoint =
-      s3::Endpoint::Parse(finder.DefaultEndpoint(::getenv, Disk::Posix(), options.region).value(),
-                          location.provider)
+      cloud::Endpoint::Parse(finder.DefaultEndpoint(::getenv, Disk::Posix(), options.region).value(),
+                             location.provider)
           .value();
   const auto credentials = [&finder] { return finder.FindConfigured(::getenv, Disk::Posix()); };
-  return s3::MakeS3Store(s3::Client::Make(options, credentials, Clock::System()).value(), location);
+  return cloud::MakeS3Store(cloud::Client::Make(options, credentials, Clock::System()).value(), location);
 }
 
 // Writes through one store and reads through another, so that reads cannot use anything that a write cached.
@@ -584,4 +584,4 @@ TEST(ObjectFormat, DataSizeFollowsFromFileSize) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -3,7 +3,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 inline ObjectName Name(uint64_t object_id, uint32_t block = 0) {
   return {ObjectId(object_id), block, 0, FsId(1), InodeId(77)};
@@ -13,4 +13,4 @@ inline BufferList One(std::string_view bytes) {
   return {BufferSlice::CopyOf(bytes)};
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

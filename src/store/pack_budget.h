@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <cstdint>
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // A request to the store costs at least as much as transferring this many bytes. A cache fetches a pack once
 // the requests for its files have cost as much as the pack.
@@ -33,4 +33,4 @@ class PackBudget {
   const uint64_t limit_;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -27,7 +27,7 @@ void CheckImport(Original original) {
   std::stringstream dump;
   CURVEFS_CHECK(Dump(disk, "/fs", dump).ok());
   CURVEFS_CHECK(OpenDump(dump).value().records([](auto, auto) { return Status(); }).ok());
-  (void)Fsck(disk, "/fs", {}, object::MakeMemoryObjectStore().get());
+  (void)Fsck(disk, "/fs", {}, store::MakeMemoryObjectStore().get());
 }
 
 std::string CompressPart(std::string_view part, proto::BackupManifest* manifest) {
@@ -54,9 +54,9 @@ void FuzzBackup(std::string_view input) {
                             .progress = [](uint64_t) { return Status(); }};
   const auto store = fs::OpenStoreOfUnknownFs(disk, options.store).value();
   const auto put = [&](uint32_t index, std::string_view bytes) {
-    const object::ObjectName name{.object_id = ObjectId(object::kFirstBackupObjectId + 1),
-                                  .block = index,
-                                  .fs = FsId(image.object_fs_id())};
+    const store::ObjectName name{.object_id = ObjectId(store::kFirstBackupObjectId + 1),
+                                 .block = index,
+                                 .fs = FsId(image.object_fs_id())};
     const uint32_t digest = store->Put(name, {BufferSlice::CopyOf(bytes)}).value_or(0);
     (void)store->Sync({&name, 1});
     return digest;

@@ -1,8 +1,8 @@
 // Fuzzes the commands that a mount receives through its control file.
 
-#include "client/control/control_server.h"
-#include "client/fs/commands/control_commands.h"
-#include "client/fs/support_test.h"
+#include "client/assembly/support_test.h"
+#include "client/commands/control_commands.h"
+#include "client/commands/control_server.h"
 #include "common/base/status.h"
 #include "test/fuzz/fuzzer.h"
 #include "test/support/sim_disk.h"

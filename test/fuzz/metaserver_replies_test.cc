@@ -192,7 +192,7 @@ class MetaserverReplies : public metaserver::ThreeServers {
     }
     const auto meta = ClusterMeta::Open(std::move(options));
     if (!meta) return;  // The leader has changed.
-    const auto objects = object::MakeMemoryObjectStore();
+    const auto objects = store::MakeMemoryObjectStore();
     vfs::VfsImpl vfs(**meta, *objects, {}, {.store_close = true, .kernel_times = false}, Clock::System());
     for (const auto& proxy : proxies) proxy->Begin();
     good_ += RunWorkload(vfs, seed);

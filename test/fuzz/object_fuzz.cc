@@ -1,7 +1,7 @@
 // Fuzzes what a data store, a disk cache or a cache group holds.
 #include <cstring>
 
-#include "client/group/protocol.h"
+#include "client/features/cache_group/protocol.h"
 #include "common/base/bytes.h"
 #include "common/base/crc32c.h"
 #include "common/base/hash.h"
@@ -13,7 +13,7 @@
 #include "store/object_store.h"
 #include "test/fuzz/fuzzer.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // Fuzzes the object trailer. A trailer that parses and matches its data must equal the one that MakeTrailer
@@ -50,7 +50,7 @@ const fuzz::Target kFuzzObjectFooter("object", 0, FuzzObjectFooter);
 
 // Fuzzes ObjectName::Parse. A name that parses must format to the same text.
 void FuzzObjectName(std::string_view text) {
-  auto name = object::ObjectName::Parse(text);
+  auto name = store::ObjectName::Parse(text);
   if (!name) return;
   CURVEFS_CHECK(name->ToString() == text);
   CURVEFS_CHECK(static_cast<bool>(name->object_id));
@@ -93,10 +93,10 @@ const fuzz::Target kFuzzCodedObject("object", 2, FuzzCodedObject);
 // Fuzzes the parser of wrapped data keys. A key must be rejected or name a known wrapping method. Where
 // unwrapping is cheap, it is attempted and must fail.
 void FuzzWrappedKey(std::string_view text) {
-  auto with = object::WrappedWith(text);
+  auto with = store::WrappedWith(text);
   CURVEFS_CHECK(!with || *with == "passphrase" || *with == "rsa key");
   const bool cheap = text.starts_with("rsa-oaep-sha256:") || text.starts_with("scrypt:4:");
-  if (with && cheap) CURVEFS_CHECK(!object::Unwrap(text, "uuid", "a passphrase"));
+  if (with && cheap) CURVEFS_CHECK(!store::Unwrap(text, "uuid", "a passphrase"));
 }
 const fuzz::Target kFuzzWrappedKey("object", 3, FuzzWrappedKey);
 
@@ -109,9 +109,9 @@ void FuzzCacheOrder(std::string_view input) {
     const uint64_t checksum = Xxh3(std::string_view(bytes).substr(0, bytes.size() - 8));
     std::memcpy(bytes.data() + bytes.size() - 8, &checksum, sizeof checksum);
   }
-  auto objects = object::DecodeCacheOrder(bytes);
+  auto objects = store::DecodeCacheOrder(bytes);
   if (objects) {
-    CURVEFS_CHECK(object::EncodeCacheOrder(*objects) == bytes);
+    CURVEFS_CHECK(store::EncodeCacheOrder(*objects) == bytes);
   } else {
     CURVEFS_CHECK(objects.error().code() == Code::kCorrupt ||
                   objects.error().code() == Code::kUnsupportedVersion);
@@ -138,4 +138,4 @@ void FuzzCacheGroupRead(std::string_view input) {
 const fuzz::Target kFuzzCacheGroupRead("object", 5, FuzzCacheGroupRead);
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -2,16 +2,16 @@
 #include <cctype>
 
 #include "common/base/status.h"
-#include "store/s3/credential_providers.h"
-#include "store/s3/credentials.h"
-#include "store/s3/http.h"
-#include "store/s3/location.h"
-#include "store/s3/protocol.h"
-#include "store/s3/store.h"
-#include "store/s3/xml.h"
+#include "store/cloud/credential_providers.h"
+#include "store/cloud/credentials.h"
+#include "store/cloud/http.h"
+#include "store/cloud/location.h"
+#include "store/cloud/protocol.h"
+#include "store/cloud/store.h"
+#include "store/cloud/xml.h"
 #include "test/fuzz/fuzzer.h"
 
-namespace curvefs::object::s3 {
+namespace curvefs::store::cloud {
 namespace {
 
 // Fuzzes the parsers of each provider's replies, which may fail only with kCorrupt. Also checks that keys in
@@ -54,7 +54,7 @@ void FuzzS3Header(std::string_view text) {
 }
 const fuzz::Target kFuzzS3Header("s3", 1, FuzzS3Header);
 
-void CheckAddress(const object::s3::Address& address) {
+void CheckAddress(const store::cloud::Address& address) {
   CURVEFS_CHECK(!address.host.empty() && address.host.find_first_of("\r\n \t/") == std::string::npos);
   CURVEFS_CHECK(address.path.starts_with('/'));
   for (const char c : address.path) CURVEFS_CHECK(c > ' ' && c < 127);
@@ -91,7 +91,7 @@ const fuzz::Target kFuzzS3Location("s3", 2, FuzzS3Location);
 void FuzzS3Credentials(std::string_view text) {
   const std::string_view profile = text.substr(0, text.find('\n'));
   text.remove_prefix(profile.size());
-  auto keys = object::s3::ParseCredentials(text, profile);
+  auto keys = store::cloud::ParseCredentials(text, profile);
   if (!keys) {
     CURVEFS_CHECK(keys.error().code() == Code::kNotFound || keys.error().code() == Code::kInvalid);
     return;
@@ -119,4 +119,4 @@ void FuzzS3Json(std::string_view text) {
 const fuzz::Target kFuzzS3Json("s3", 4, FuzzS3Json);
 
 }  // namespace
-}  // namespace curvefs::object::s3
+}  // namespace curvefs::store::cloud

@@ -1,9 +1,9 @@
 // Fuzzes configuration files, state files and option values.
 
-#include "client/fs/data_stack.h"
-#include "client/fs/mount_meters.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/assembly/data_stack.h"
+#include "client/assembly/mount_meters.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "common/config/config.h"
 #include "common/config/values.h"
 #include "common/net/recovery_key.h"

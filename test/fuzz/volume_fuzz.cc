@@ -7,7 +7,7 @@
 #include "test/fuzz/fuzzer.h"
 #include "test/support/memory_device.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 void WriteBlocks(Volume& volume, VolumeExtent range, std::string bytes) {
@@ -68,4 +68,4 @@ void FuzzVolumeObject(std::string_view input) {
 const fuzz::Target kFuzzVolumeObject("volume", 1, FuzzVolumeObject);
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -1,6 +1,6 @@
 // Fuzzes the messages that servers and clients exchange, without a server.
 
-#include "client/cluster/mds/mds_routes.h"
+#include "client/meta/mds/mds_routes.h"
 #include "common/base/status.h"
 #include "common/net/frame.h"
 #include "common/net/hello.h"

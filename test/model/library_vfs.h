@@ -8,7 +8,7 @@
 #include <map>
 #include <string>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "client/fuse/fake_vfs.h"
 #include "curvefs/curvefs.h"
 

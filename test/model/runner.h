@@ -15,7 +15,7 @@
 #include <string>
 #include <vector>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "test/model/ops.h"
 #include "test/model/posix_model.h"
 #include "test/support/memory_device.h"

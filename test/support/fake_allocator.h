@@ -7,7 +7,7 @@
 
 namespace curvefs::test {
 
-struct FakeAllocator final : object::VolumeAllocator {
+struct FakeAllocator final : store::VolumeAllocator {
   // The free space consists of pieces of `piece_bytes` with a gap after each.
   FakeAllocator(uint64_t volume_bytes, uint64_t piece_bytes) {
     for (uint64_t at = kVolumeHeaderBytes; at + piece_bytes <= volume_bytes;

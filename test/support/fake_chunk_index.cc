@@ -9,7 +9,7 @@
 
 namespace curvefs::test {
 
-object::ObjectName FakeChunkIndex::NameOf(const meta::ChunkRecord& r) const {
+store::ObjectName FakeChunkIndex::NameOf(const meta::ChunkRecord& r) const {
   return {r.object_id, r.block, r.compaction, fs(), r.object_inode};
 }
 
@@ -253,9 +253,9 @@ std::vector<meta::ChunkRecord> FakeChunkIndex::All(InodeId inode) const {
   return out;
 }
 
-std::set<object::ObjectName> FakeChunkIndex::Objects() const {
+std::set<store::ObjectName> FakeChunkIndex::Objects() const {
   std::lock_guard lock(mu_);
-  std::set<object::ObjectName> names;
+  std::set<store::ObjectName> names;
   for (const auto& [name, count] : uses_) names.insert(name);
   return names;
 }

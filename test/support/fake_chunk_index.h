@@ -18,7 +18,7 @@ namespace curvefs::test {
 // Thread-safe.
 class FakeChunkIndex final : public data::ChunkIndex {
  public:
-  explicit FakeChunkIndex(object::ObjectStore& objects, Layout layout = {})
+  explicit FakeChunkIndex(store::ObjectStore& objects, Layout layout = {})
       : objects_(objects), layout_(layout) {}
 
   Result<std::vector<meta::ChunkRecord>> Records(InodeId inode, uint64_t offset, uint64_t len) override;
@@ -42,7 +42,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
   uint64_t Length(InodeId inode) const;
   std::vector<meta::ChunkRecord> All(InodeId inode) const;
   // Returns the names of all objects that a record references.
-  std::set<object::ObjectName> Objects() const;
+  std::set<store::ObjectName> Objects() const;
 
   // Makes the next `n` calls of Append fail with `code`, without any effect.
   void FailAppends(uint32_t n, Code code);
@@ -57,7 +57,7 @@ class FakeChunkIndex final : public data::ChunkIndex {
     uint64_t length = 0;
     std::map<uint32_t, std::vector<meta::ChunkRecord>> chunks;  // Each list is sorted by sequence.
   };
-  object::ObjectName NameOf(const meta::ChunkRecord& r) const;
+  store::ObjectName NameOf(const meta::ChunkRecord& r) const;
   std::vector<meta::ChunkState> AppendTo(File* file, std::vector<meta::ChunkRecord> records);
   Status ReplaceIn(File* file, const std::vector<meta::ChunkRecord>& before,
                    std::vector<meta::ChunkRecord> after);
@@ -65,11 +65,11 @@ class FakeChunkIndex final : public data::ChunkIndex {
   void DropReference(const meta::ChunkRecord& r);
   void RemoveRange(File* file, uint64_t begin, uint64_t end);
 
-  object::ObjectStore& objects_;
+  store::ObjectStore& objects_;
   const Layout layout_;
   mutable std::mutex mu_;
   std::map<InodeId, File> files_;
-  std::map<object::ObjectName, uint64_t> uses_;
+  std::map<store::ObjectName, uint64_t> uses_;
   uint64_t next_object_id_ = 1;
   uint64_t next_sequence_ = 1;
   uint32_t fail_appends_ = 0;

@@ -4,7 +4,7 @@
 
 namespace curvefs::test {
 
-using object::ObjectName;
+using store::ObjectName;
 
 bool FaultObjectStore::Happens(double probability) {
   return probability > 0 && std::uniform_real_distribution<double>(0, 1)(random_) < probability;
@@ -85,7 +85,7 @@ Status FaultObjectStore::DeleteMany(std::span<const ObjectName> names) {
   return base_.DeleteMany(names);
 }
 
-Result<object::ObjectStat> FaultObjectStore::Stat(const ObjectName& name) {
+Result<store::ObjectStat> FaultObjectStore::Stat(const ObjectName& name) {
   return base_.Stat(name);
 }
 

@@ -26,27 +26,27 @@ struct ObjectFaults {
 };
 
 // Thread-safe.
-class FaultObjectStore final : public object::ObjectStore {
+class FaultObjectStore final : public store::ObjectStore {
  public:
-  FaultObjectStore(object::ObjectStore& base, uint64_t seed, ObjectFaults faults = {})
+  FaultObjectStore(store::ObjectStore& base, uint64_t seed, ObjectFaults faults = {})
       : base_(base), random_(seed), faults_(faults) {}
 
-  Result<uint32_t> Put(const object::ObjectName& name, const BufferList& data) override;
-  Status Sync(std::span<const object::ObjectName> names) override;
-  Status Read(const object::ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
-  Status Delete(const object::ObjectName& name) override;
-  Status DeleteMany(std::span<const object::ObjectName> names) override;
-  Result<object::ObjectStat> Stat(const object::ObjectName& name) override;
-  Result<Timestamp> WrittenAt(const object::ObjectName& name) override {
+  Result<uint32_t> Put(const store::ObjectName& name, const BufferList& data) override;
+  Status Sync(std::span<const store::ObjectName> names) override;
+  Status Read(const store::ObjectName& name, uint32_t digest, uint64_t offset, char* out, size_t n) override;
+  Status Delete(const store::ObjectName& name) override;
+  Status DeleteMany(std::span<const store::ObjectName> names) override;
+  Result<store::ObjectStat> Stat(const store::ObjectName& name) override;
+  Result<Timestamp> WrittenAt(const store::ObjectName& name) override {
     return written_at_ ? written_at_(name) : base_.WrittenAt(name);
   }
-  Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
+  Status ListDetails(ObjectId from, const store::ObjectVisitor& visit, uint64_t* foreign) override {
     return base_.ListDetails(from, visit, foreign);
   }
   Result<DiskSpace> Space() override;
 
   void SetFaults(ObjectFaults faults);
-  void SetWrittenAt(std::function<Result<Timestamp>(const object::ObjectName&)> f) {
+  void SetWrittenAt(std::function<Result<Timestamp>(const store::ObjectName&)> f) {
     written_at_ = std::move(f);
   }
   // Simulates a power failure: deletes each object that was put but not synced, with the given probability.
@@ -65,16 +65,16 @@ class FaultObjectStore final : public object::ObjectStore {
   uint64_t read_bytes() const;
 
  private:
-  std::function<Result<Timestamp>(const object::ObjectName&)> written_at_;
+  std::function<Result<Timestamp>(const store::ObjectName&)> written_at_;
   bool Happens(double probability);  // Requires mu_.
   void MaybeYield();
 
-  object::ObjectStore& base_;
+  store::ObjectStore& base_;
   mutable std::mutex mu_;
   std::condition_variable changed_;
   std::mt19937_64 random_;
   ObjectFaults faults_;
-  std::set<object::ObjectName> unsynced_;
+  std::set<store::ObjectName> unsynced_;
   bool hold_puts_ = false;
   uint32_t blocked_puts_ = 0;
   bool hold_reads_ = false;

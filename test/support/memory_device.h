@@ -23,11 +23,10 @@ class MemoryDisk {
   explicit MemoryDisk(uint64_t size) : size_(size) {}
 
   // This object must outlive the result.
-  std::unique_ptr<object::BlockDevice> Open() { return std::make_unique<Device>(*this); }
+  std::unique_ptr<store::BlockDevice> Open() { return std::make_unique<Device>(*this); }
   // Returns a function for ObjectsOptions::open_device.
   auto Opener() {
-    return
-        [this](const std::string&, bool) -> Result<std::unique_ptr<object::BlockDevice>> { return Open(); };
+    return [this](const std::string&, bool) -> Result<std::unique_ptr<store::BlockDevice>> { return Open(); };
   }
   void SetHook(Hook hook) {
     const MutexLock lock(mu_);
@@ -40,7 +39,7 @@ class MemoryDisk {
   }
 
  private:
-  class Device final : public object::BlockDevice {
+  class Device final : public store::BlockDevice {
    public:
     explicit Device(MemoryDisk& disk) : disk_(disk) {}
     Result<uint64_t> Size() override { return disk_.size_; }
@@ -61,7 +60,7 @@ class MemoryDisk {
   Status Access(Op op, VolumeExtent range, char* out, const char* data, SteadyTime start_by) {
     const auto address = reinterpret_cast<uintptr_t>(op == Op::kRead ? out : data);
     CURVEFS_CHECK(range.IsValid() && range.end() <= size_ && address % kVolumeBlockBytes == 0);
-    if (Clock::System().Steady() > start_by) return object::WriteLeaseExpired();
+    if (Clock::System().Steady() > start_by) return store::WriteLeaseExpired();
     RelockableMutexLock lock(mu_);
     if (const Hook hook = hook_) {
       lock.Unlock();

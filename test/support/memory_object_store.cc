@@ -9,7 +9,7 @@
 #include "store/object_format.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 class MemoryObjectStore final : public ObjectStore {
@@ -101,4 +101,4 @@ std::unique_ptr<ObjectStore> MakeMemoryObjectStore() {
   return std::make_unique<MemoryObjectStore>();
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

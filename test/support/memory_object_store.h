@@ -5,8 +5,8 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 std::unique_ptr<ObjectStore> MakeMemoryObjectStore();
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

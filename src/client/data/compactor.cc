@@ -388,7 +388,7 @@ Result<BufferSlice> Compactor::Gather(InodeId inode, const std::vector<meta::Chu
   // Thousands of pieces can come from one old object, so each object is read once, from the first piece to
   // the last.
   // A foreign object can be huge, so each of its extents is read separately.
-  std::map<std::pair<object::ObjectName, uint64_t>, std::vector<Copy>> by_object;
+  std::map<std::pair<store::ObjectName, uint64_t>, std::vector<Copy>> by_object;
   for (const Range& part : plan.parts) {
     for (auto p = std::ranges::upper_bound(pieces, part.begin, {}, &Piece::offset) - 1;
          p != pieces.end() && p->offset < part.end; ++p) {

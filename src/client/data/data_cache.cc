@@ -33,13 +33,13 @@ DataOptions ClampOptions(DataOptions o) {
 
 }  // namespace
 
-DataCache::DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options)
+DataCache::DataCache(ChunkIndex& index, store::ObjectStore& objects, DataOptions options)
     : options_(ClampOptions(std::move(options))),
       io_(options_, index, objects, counters_),
       shared_{options_, index, files_, io_, counters_, clock_} {
   if (options_.reservation) {
     options_.reservation->TrackUnstored(
-        [this] { return object::WriteReservation::Unstored{budget_.used(), compactor_.staged_bytes()}; });
+        [this] { return store::WriteReservation::Unstored{budget_.used(), compactor_.staged_bytes()}; });
   }
 }
 

@@ -35,7 +35,7 @@ namespace curvefs::data {
 class DataCache {
  public:
   // `index` and `objects` must outlive the cache.
-  DataCache(ChunkIndex& index, object::ObjectStore& objects, DataOptions options);
+  DataCache(ChunkIndex& index, store::ObjectStore& objects, DataOptions options);
   // Discards any dirty data. Call FlushAll first.
   ~DataCache();
 

@@ -32,7 +32,7 @@ class Model {
         span_(base_ + (9 << 20)),
         random_(seed),
         faults_(faults),
-        memory_(object::MakeMemoryObjectStore()),
+        memory_(store::MakeMemoryObjectStore()),
         objects_(*memory_, seed),
         index_(objects_, options.layout),
         cache_(std::make_unique<DataCache>(index_, objects_, options)),
@@ -88,7 +88,7 @@ class Model {
       return "after the final flush: " + wrong;
     cache_.reset();
     // No object may be missing or leaked. Only a failed deletion may leak one.
-    std::set<object::ObjectName> there;
+    std::set<store::ObjectName> there;
     (void)objects_.List(ObjectId(0), [&](const auto& n) { return there.insert(n).second; }, nullptr);
     const auto used = index_.Objects();
     for (const auto& n : used) {
@@ -223,7 +223,7 @@ class Model {
 
   std::mt19937_64 random_;
   const test::ObjectFaults faults_;
-  std::unique_ptr<object::ObjectStore> memory_;
+  std::unique_ptr<store::ObjectStore> memory_;
   test::FaultObjectStore objects_;
   test::FakeChunkIndex index_;
   std::unique_ptr<DataCache> cache_;
@@ -286,7 +286,7 @@ TEST(DataCacheThreads, ReadsAreCurrentDuringFlushesAndCompaction) {
   constexpr uint64_t kRegion = 256 << 10;
   constexpr int kWriters = 3;
   constexpr int kRounds = 60;
-  auto memory = object::MakeMemoryObjectStore();
+  auto memory = store::MakeMemoryObjectStore();
   test::FaultObjectStore objects(*memory, 5, {.put_fails = 0.05, .yields = 0.2});
   test::FakeChunkIndex index(objects);
   index.Create(kFile);
@@ -364,7 +364,7 @@ TEST(DataCacheThreads, ReadsAreCurrentDuringFlushesAndCompaction) {
 }
 
 TEST(DataCacheThreads, DataSurvivesConcurrentCreationAndDeletionOfFiles) {
-  auto memory = object::MakeMemoryObjectStore();
+  auto memory = store::MakeMemoryObjectStore();
   test::FaultObjectStore objects(*memory, 5, {.yields = 0.2});
   test::FakeChunkIndex index(objects);
   DataOptions options;

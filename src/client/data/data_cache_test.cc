@@ -20,7 +20,7 @@ constexpr Duration kNever = std::chrono::hours(1);
 
 class DataCacheTest : public testing::Test {
  protected:
-  DataCacheTest() : memory_(object::MakeMemoryObjectStore()), objects_(*memory_, 1), index_(objects_) {
+  DataCacheTest() : memory_(store::MakeMemoryObjectStore()), objects_(*memory_, 1), index_(objects_) {
     index_.Create(kFile);
     options_.flush_age = kNever;
   }
@@ -59,7 +59,7 @@ class DataCacheTest : public testing::Test {
     return s;
   }
 
-  std::unique_ptr<object::ObjectStore> memory_;
+  std::unique_ptr<store::ObjectStore> memory_;
   test::FaultObjectStore objects_;
   test::FakeChunkIndex index_;
   DataOptions options_;
@@ -69,7 +69,7 @@ class DataCacheTest : public testing::Test {
 TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
   const auto next = index_.AllocateObjectIds(kRootInode, 1);
   ASSERT_TRUE(next);
-  const object::ObjectName taken{ObjectId(next->value + 1), 0, 0, index_.fs(), kFile};
+  const store::ObjectName taken{ObjectId(next->value + 1), 0, 0, index_.fs(), kFile};
   const auto theirs = memory_->Put(taken, {BufferSlice::CopyOf("theirs")});
   ASSERT_TRUE(theirs);
   Start();
@@ -80,7 +80,7 @@ TEST_F(DataCacheTest, FlushNeitherOverwritesNorDeletesAnObjectWithTheSameName) {
   cache_->read_cache().Clear();
   EXPECT_TRUE(Read(0, bytes.size()) == bytes);
   cache_.reset();
-  EXPECT_EQ(memory_->Stat(taken).value_or(object::ObjectStat()).digest, *theirs);
+  EXPECT_EQ(memory_->Stat(taken).value_or(store::ObjectStat()).digest, *theirs);
 }
 
 TEST_F(DataCacheTest, WrittenDataIsReadableBeforeAndAfterFlush) {
@@ -623,7 +623,7 @@ TEST_F(DataCacheTest, ErrorNamesMissingObject) {
 
 // The object is still in another mount's write-back cache.
 TEST_F(DataCacheTest, ReadWaitsForPendingUpload) {
-  object::ObjectName name;
+  store::ObjectName name;
   std::shared_ptr<Buffer> bytes;
   int asked = 0;
   options_.locate_pending_uploads = [&]() -> std::string {

@@ -52,7 +52,7 @@ struct DataOptions {
   uint32_t ahead_threads = 2;         // Threads for read-ahead.
   bool high_latency_store = false;    // Even small reads of the store are slow, as with S3.
   uint64_t reserve_bytes = 32 << 20;  // Writes fail with kNoSpace if the store has less free space.
-  std::shared_ptr<object::WriteReservation> reservation;  // Set if the store can reserve space for writes.
+  std::shared_ptr<store::WriteReservation> reservation;  // Set if the store can reserve space for writes.
   uint64_t disk_cache_bytes = 0;
   bool below_page_cache = true;  // The kernel caches what applications read. False for the library.
   // Returns true if an application is reading all files of a directory. May be null.

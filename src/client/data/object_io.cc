@@ -34,7 +34,7 @@ bool IsPackedFile(const Layout& layout, const meta::ChunkRecord& r) {
 }
 
 ObjectRef RefOf(FsId fs, InodeId file, const meta::ChunkRecord& r) {
-  const object::ReadHint hint{file, r.offset, static_cast<uint32_t>(r.object_size)};
+  const store::ReadHint hint{file, r.offset, static_cast<uint32_t>(r.object_size)};
   return {{r.object_id, r.block, r.compaction, fs, r.object_inode, r.location, nullptr, hint},
           r.digest,
           r.object_size};
@@ -44,7 +44,7 @@ std::vector<ObjectRef> ForeignBlocks(InodeId file, const meta::ChunkRecord& r, R
   std::vector<ObjectRef> blocks;
   const uint64_t begin = r.object_offset + (range.begin - r.offset);
   for (uint64_t at = begin - begin % kBlockSize; at < begin + range.size(); at += kBlockSize) {
-    object::ObjectName name = object::ForeignBlockName(r.foreign, r.object_size, at);
+    store::ObjectName name = store::ForeignBlockName(r.foreign, r.object_size, at);
     name.hint = {file, r.offset, static_cast<uint32_t>(name.foreign->size)};
     blocks.push_back({.name = name, .size = name.foreign->size});
   }
@@ -59,7 +59,7 @@ meta::ChunkRecord NextPartRecord(meta::ChunkRecord* stored, const Range& part) {
   return record;
 }
 
-ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, object::ObjectStore& objects,
+ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, store::ObjectStore& objects,
                    DataCounters& counters)
     : options_(options),
       index_(index),
@@ -70,7 +70,7 @@ ObjectIo::ObjectIo(const DataOptions& options, ChunkIndex& index, object::Object
       read_cache_(objects, options.read_cache_bytes, options.ahead_threads, read_ahead_window_,
                   !options.below_page_cache) {}
 
-object::ObjectName ObjectIo::NameOf(const meta::ChunkRecord& r) const {
+store::ObjectName ObjectIo::NameOf(const meta::ChunkRecord& r) const {
   return {r.object_id, r.block, r.compaction, index_.fs(), r.object_inode, r.location};
 }
 
@@ -85,7 +85,7 @@ meta::ChunkRecord ObjectIo::NewObject(InodeId inode, uint64_t begin, uint64_t by
 }
 
 Status ObjectIo::Put(meta::ChunkRecord* record, const BufferList& bytes) {
-  const object::ObjectName name = NameOf(*record);
+  const store::ObjectName name = NameOf(*record);
   auto digest = objects_.Put(name, bytes);
   // The existing object is not ours, so it must not be deleted below. A retry uses a new name.
   if (!digest && digest.error().code() == Code::kExists) return {Code::kIo, digest.error().message()};
@@ -101,7 +101,7 @@ Status ObjectIo::Put(meta::ChunkRecord* record, const BufferList& bytes) {
     // To the callers, kNotFound means that the inode was deleted and that its data may be dropped.
     digest = Fail(Code::kIo, fmt::format("failed to store object {} because its location in the data store "
                                          "does not exist: {}",
-                                         object::DirectoryStorePath(name), digest.error()));
+                                         store::DirectoryStorePath(name), digest.error()));
   }
   if (digest || !IsCancelled()) breaker_.Record(StatusOnly(digest));
   if (!digest) {
@@ -132,14 +132,14 @@ Result<std::vector<meta::ChunkRecord>> ObjectIo::PutObject(InodeId inode, const 
 }
 
 void ObjectIo::DeleteObjects(const std::vector<meta::ChunkRecord>& records) {
-  std::vector<object::ObjectName> names;
+  std::vector<store::ObjectName> names;
   for (const auto& r : records) {
     if (r.in_object() && (names.empty() || names.back() != NameOf(r))) names.push_back(NameOf(r));
   }
   if (!names.empty() && (breaker_.last_failed() || !objects_.DeleteMany(names).ok())) DeleteLater(names);
 }
 
-void ObjectIo::DeleteLater(std::span<const object::ObjectName> names) {
+void ObjectIo::DeleteLater(std::span<const store::ObjectName> names) {
   constexpr size_t kMaxDeferred = 100'000;  // 'curvefs gc' finds the objects beyond this limit.
   MutexLock lock(mu_);
   if (deferred_deletes_.size() < kMaxDeferred)
@@ -147,7 +147,7 @@ void ObjectIo::DeleteLater(std::span<const object::ObjectName> names) {
 }
 
 void ObjectIo::DeleteDeferred() {
-  std::vector<object::ObjectName> names;
+  std::vector<store::ObjectName> names;
   {
     MutexLock lock(mu_);
     names = std::exchange(deferred_deletes_, {});
@@ -198,7 +198,7 @@ Result<BufferSlice> ObjectIo::ReadForeign(InodeId inode, const meta::ChunkRecord
 Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const ObjectRef& object, const meta::ChunkRecord& r,
                                          Range range, bool sequential) {
   const size_t n = range.size();
-  const object::ObjectName& name = object.name;
+  const store::ObjectName& name = object.name;
   const bool in_remote_pack = options_.high_latency_store && IsInPack(options_.layout, r);
   const bool remote = options_.high_latency_store || name.foreign;
   const uint64_t at = r.object_offset + (range.begin - r.offset);
@@ -220,9 +220,9 @@ Result<BufferSlice> ObjectIo::ReadObject(InodeId inode, const ObjectRef& object,
       may_fetch_whole && ((sequential && !packed) || r.object_size <= kReadWhole ||
                           ((in_remote_pack || (remote && n >= kReadWhole)) && read_cache_.Contains(object)) ||
                           (in_remote_pack && packs_.RecordMiss(inode, r, n)));
-  if (may_fetch_whole && !whole_object && n <= (packed && remote ? object::kMinRequestCost - 1 : kReadWhole))
+  if (may_fetch_whole && !whole_object && n <= (packed && remote ? store::kMinRequestCost - 1 : kReadWhole))
     read_cache_.RecordPartialRead(object, !remote  ? kNearRequest
-                                          : packed ? object::kMinRequestCost
+                                          : packed ? store::kMinRequestCost
                                                    : kFarRequest);
   if (whole_object) {
     if (in_remote_pack) packs_.RecordHit(r.object_id, n);

@@ -36,10 +36,10 @@ meta::ChunkRecord NextPartRecord(meta::ChunkRecord* stored, const Range& part);
 // Thread-safe. The constructor's arguments must outlive it.
 class ObjectIo {
  public:
-  ObjectIo(const DataOptions& options, ChunkIndex& index, object::ObjectStore& objects,
+  ObjectIo(const DataOptions& options, ChunkIndex& index, store::ObjectStore& objects,
            DataCounters& counters);
 
-  object::ObjectName NameOf(const meta::ChunkRecord& record) const;
+  store::ObjectName NameOf(const meta::ChunkRecord& record) const;
   // Returns a record that names a new object of `bytes` bytes, whose data starts at the file offset `begin`.
   // Put and NextPartRecord complete it.
   meta::ChunkRecord NewObject(InodeId inode, uint64_t begin, uint64_t bytes, ObjectId object_id) const;
@@ -77,11 +77,11 @@ class ObjectIo {
                                   bool sequential);
   Result<BufferSlice> ReadObject(InodeId inode, const ObjectRef& object, const meta::ChunkRecord& record,
                                  Range range, bool sequential);
-  void DeleteLater(std::span<const object::ObjectName> names);
+  void DeleteLater(std::span<const store::ObjectName> names);
 
   const DataOptions& options_;
   ChunkIndex& index_;
-  object::ObjectStore& objects_;
+  store::ObjectStore& objects_;
   DataCounters& counters_;
   Clock& clock_ = Clock::System();
   ReadAheadWindow read_ahead_window_;
@@ -92,7 +92,7 @@ class ObjectIo {
   std::atomic<int64_t> next_space_poll_{0};  // Steady time in nanoseconds.
 
   Mutex mu_;
-  std::vector<object::ObjectName> deferred_deletes_ CURVEFS_GUARDED_BY(mu_);
+  std::vector<store::ObjectName> deferred_deletes_ CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::data

@@ -29,11 +29,11 @@ class PackPolicy {
  private:
   const DataOptions& options_;
   Mutex mu_;  // A leaf in the lock order.
-  object::PackBudget budget_ CURVEFS_GUARDED_BY(mu_){2 * options_.layout.block_size,
-                                                     32 * options_.layout.block_size};
+  store::PackBudget budget_ CURVEFS_GUARDED_BY(mu_){2 * options_.layout.block_size,
+                                                    32 * options_.layout.block_size};
   // A scan needs all packs of a directory before it has read much of any.
-  object::PackBudget scan_budget_ CURVEFS_GUARDED_BY(mu_){256 * options_.layout.block_size,
-                                                          256 * options_.layout.block_size};
+  store::PackBudget scan_budget_ CURVEFS_GUARDED_BY(mu_){256 * options_.layout.block_size,
+                                                         256 * options_.layout.block_size};
   std::deque<std::pair<ObjectId, InodeId>> recent_misses_ CURVEFS_GUARDED_BY(mu_);
   // The packs that the budget has paid for, oldest first, and how many of their bytes have not been read.
   std::deque<ObjectId> fetched_ CURVEFS_GUARDED_BY(mu_);

@@ -21,7 +21,7 @@ namespace {
 
 class PackTest : public testing::Test {
  protected:
-  PackTest() : memory_(object::MakeMemoryObjectStore()), objects_(*memory_, 1), index_(objects_) {
+  PackTest() : memory_(store::MakeMemoryObjectStore()), objects_(*memory_, 1), index_(objects_) {
     options_.flush_age = std::chrono::hours(1);
   }
   void Start() { cache_ = std::make_unique<DataCache>(index_, objects_, options_); }
@@ -55,7 +55,7 @@ class PackTest : public testing::Test {
     return n;
   }
 
-  std::unique_ptr<object::ObjectStore> memory_;
+  std::unique_ptr<store::ObjectStore> memory_;
   test::FaultObjectStore objects_;
   test::FakeChunkIndex index_;
   DataOptions options_;

@@ -16,7 +16,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Fetch(ObjectRef object) {
   });
 }
 
-ReadCache::ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
+ReadCache::ReadCache(store::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads,
                      ReadAheadWindow& window, bool repeated_reads)
     : objects_(objects),
       limit_(limit_bytes),
@@ -29,7 +29,7 @@ ReadCache::~ReadCache() {
   stop_ = true;
 }
 
-std::shared_ptr<Buffer> ReadCache::Find(const object::ObjectName& name, bool sequential) {
+std::shared_ptr<Buffer> ReadCache::Find(const store::ObjectName& name, bool sequential) {
   MutexLock lock(mu_);
   auto it = entries_.find({name.inode, name});
   if (it == entries_.end() || it->second->state != State::kReady) return nullptr;
@@ -48,7 +48,7 @@ bool ReadCache::Contains(const ObjectRef& object) const {
   return entries_.contains({object.name.inode, object.name, object.part_at});
 }
 
-void ReadCache::MarkConsumed(const object::ObjectName& name) {
+void ReadCache::MarkConsumed(const store::ObjectName& name) {
   std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   MutexLock lock(mu_);
   auto it = entries_.find({name.inode, name});

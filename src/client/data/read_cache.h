@@ -24,7 +24,7 @@ namespace curvefs::data {
 
 // Identifies a whole object, or one file's part of a pack.
 struct ObjectRef {
-  object::ObjectName name;
+  store::ObjectName name;
   uint32_t digest = 0;
   uint64_t size = 0;
   std::optional<uint64_t> part_at;  // The offset of the part, which has `size` bytes. Not for Insert.
@@ -35,13 +35,13 @@ class ReadCache {
  public:
   // Reports each prefetch to `window`, which must outlive this object. The first prefetch of a foreign block
   // raises the number of threads to that for a bucket. `repeated_reads` is the value for ReadHint::repeated.
-  ReadCache(object::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window,
+  ReadCache(store::ObjectStore& objects, uint64_t limit_bytes, uint32_t threads, ReadAheadWindow& window,
             bool repeated_reads = false);
   ~ReadCache();
 
   // Returns the object if it is cached, and null otherwise. Never blocks. A `sequential` hit does not refresh
   // the LRU position.
-  std::shared_ptr<Buffer> Find(const object::ObjectName& name, bool sequential);
+  std::shared_ptr<Buffer> Find(const store::ObjectName& name, bool sequential);
   // Returns the object, reading it from the store on a miss. Fails like ObjectStore::Read. Errors are not
   // cached.
   Result<std::shared_ptr<Buffer>> Get(const ObjectRef& object);
@@ -57,7 +57,7 @@ class ReadCache {
 
   // Records that a sequential reader has reached the end of the object. The kernel caches that data, so the
   // object is evicted first. This keeps a scan from displacing objects that are read repeatedly.
-  void MarkConsumed(const object::ObjectName& name);
+  void MarkConsumed(const store::ObjectName& name);
 
   // Returns true if the object, or its part, is cached or being fetched.
   bool Contains(const ObjectRef& object) const;
@@ -72,7 +72,7 @@ class ReadCache {
   // Ordered by inode first, for Forget.
   struct Key {
     InodeId inode;
-    object::ObjectName name;
+    store::ObjectName name;
     std::optional<uint64_t> part_at;
     friend auto operator<=>(const Key&, const Key&) = default;
   };
@@ -99,7 +99,7 @@ class ReadCache {
   void Touch(Entry& entry) CURVEFS_REQUIRES(mu_);
   void Drop(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
 
-  object::ObjectStore& objects_;
+  store::ObjectStore& objects_;
   const uint64_t limit_;
   ReadAheadWindow& window_;
   const bool repeated_reads_;
@@ -113,7 +113,7 @@ class ReadCache {
   uint64_t bytes_ CURVEFS_GUARDED_BY(mu_) = 0;              // The size of the ready entries.
   uint64_t prefetching_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;  // The size of the prefetches in flight.
   std::deque<ObjectRef> watched_ CURVEFS_GUARDED_BY(mu_);   // Tracked by RecordPartialRead, oldest first.
-  std::map<object::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
+  std::map<store::ObjectName, uint64_t> spent_ CURVEFS_GUARDED_BY(mu_);  // The cost of their partial reads.
   uint64_t watched_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   DeferredTask prefetcher_;

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "client/cluster/request_context.h"
 #include "client/fuse/inode_flags.h"
 #include "client/fuse/observe.h"
+#include "client/meta/request_context.h"
 #include "client/vfs/process_info.h"
 #include "common/base/error_numbers.h"
 #include "common/base/limits.h"

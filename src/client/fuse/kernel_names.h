@@ -17,8 +17,8 @@
 #include <string>
 #include <string_view>
 
-#include "client/cluster/meta_client.h"
 #include "client/fuse/invalidation_log.h"
+#include "client/meta/meta_client.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/base/loop.h"

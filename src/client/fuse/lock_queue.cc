@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 
 namespace curvefs::fuse {
 namespace {

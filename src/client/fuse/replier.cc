@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "common/base/error_numbers.h"
 #include "common/base/log.h"
 

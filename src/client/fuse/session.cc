@@ -10,8 +10,8 @@
 #include <cerrno>
 #include <utility>
 
-#include "client/cluster/request_context.h"
 #include "client/fuse/reply.h"
+#include "client/meta/request_context.h"
 #include "common/base/blocking.h"
 #include "common/base/log.h"
 

@@ -4,7 +4,7 @@
 #include <cstdlib>
 #include <thread>
 
-#include "client/control/warmup.h"
+#include "client/commands/warmup.h"
 #include "client/library/open_file.h"
 #include "common/base/blocking.h"
 #include "common/base/format.h"

@@ -7,9 +7,9 @@
 #include <array>
 #include <fstream>
 
-#include "client/cluster/mds/invitation.h"
-#include "client/host/mount_source.h"
-#include "client/setup/mount_environment.h"
+#include "client/local_state/mount_source.h"
+#include "client/meta/mds/invitation.h"
+#include "client/options/mount_environment.h"
 #include "common/base/format.h"
 #include "common/config/option_table.h"
 

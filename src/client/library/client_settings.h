@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "client/library/context.h"
-#include "client/setup/mount_request.h"
+#include "client/options/mount_request.h"
 #include "curvefs/curvefs.h"
 
 namespace curvefs::library {

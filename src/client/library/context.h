@@ -7,7 +7,7 @@
 #include <array>
 #include <atomic>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "client/library/directory_cache.h"
 #include "client/library/file_locker.h"
 #include "client/vfs/permissions.h"

@@ -16,7 +16,7 @@
 #include <string>
 #include <string_view>
 
-#include "client/cluster/meta_client.h"
+#include "client/meta/meta_client.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::library {

@@ -6,7 +6,7 @@
 
 #include <atomic>
 
-#include "client/setup/mount_environment.h"
+#include "client/options/mount_environment.h"
 #include "common/base/daemon.h"
 #include "common/base/fork_guard.h"
 #include "common/base/log.h"

@@ -21,9 +21,9 @@
 
 #include "client/fuse/init.h"
 #include "client/fuse/session.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
-#include "client/host/token_file.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
+#include "client/local_state/token_file.h"
 #include "client/mount/mount_point.h"
 #include "client/mount/mount_report.h"
 #include "client/mount/restart_state.h"
@@ -195,7 +195,7 @@ Status HandOver(const MountRequest& given, fs::FileSystem& file_system, fuse::Se
   const bool replaces_token = next.token != process.credentials->token;
   if (const Status s = file_system.CheckRestartable(replaces_token ? next.token : ""); !s.ok())
     return {s.code(), "a new process could not start now: " + s.message()};
-  metaserver::Copyset* copyset = file_system.read_only() ? nullptr : file_system.copyset();
+  metaserver::StandaloneStore* copyset = file_system.read_only() ? nullptr : file_system.copyset();
   // A checkpoint saves the next process from replaying the journal while the mount is paused.
   if (copyset != nullptr && copyset->stats().journal.disk_bytes > kMaxReplayedBytes)
     (void)copyset->CheckpointNow();

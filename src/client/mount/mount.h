@@ -3,7 +3,7 @@
 
 #include <optional>
 
-#include "client/setup/mount_request.h"
+#include "client/options/mount_request.h"
 #include "common/base/status.h"
 
 namespace curvefs::mount {

@@ -8,7 +8,7 @@
 #include <cerrno>
 #include <thread>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "client/mount/mount_report.h"
 #include "common/base/format.h"
 

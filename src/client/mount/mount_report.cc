@@ -18,7 +18,7 @@
 #include <sstream>
 #include <utility>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/hash.h"
 
 namespace curvefs::mount {

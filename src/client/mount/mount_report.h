@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
 #include "common/base/status.h"

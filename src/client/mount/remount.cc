@@ -13,10 +13,10 @@
 #include <set>
 #include <sstream>
 
-#include "client/control/control_client.h"
+#include "client/commands/control_client.h"
 #include "client/fuse/channel.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "client/mount/helper_options.h"
 #include "client/mount/mount.h"
 #include "client/mount/mount_report.h"

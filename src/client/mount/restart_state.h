@@ -7,9 +7,9 @@
 #include <string>
 #include <vector>
 
-#include "client/cluster/predecessor.h"
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "client/fuse/session.h"
+#include "client/meta/predecessor.h"
 #include "client/mount/mount.h"
 #include "client/vfs/recovery_table.h"
 #include "common/base/mutex.h"

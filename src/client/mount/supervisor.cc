@@ -22,7 +22,7 @@
 #include <vector>
 
 #include "client/fuse/reply.h"
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "client/mount/mount_report.h"
 #include "client/mount/signals.h"
 #include "common/base/clock.h"

@@ -12,8 +12,8 @@
 #include <optional>
 #include <thread>
 
-#include "client/host/fs_dir.h"
-#include "client/host/mount_table.h"
+#include "client/local_state/fs_dir.h"
+#include "client/local_state/mount_table.h"
 #include "client/mount/mount_report.h"
 #include "common/base/format.h"
 

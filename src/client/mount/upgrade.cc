@@ -3,7 +3,7 @@
 #include <filesystem>
 #include <random>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "client/mount/mount_report.h"
 #include "client/mount/signals.h"
 #include "common/base/format.h"

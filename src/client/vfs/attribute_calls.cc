@@ -8,7 +8,7 @@
 #include "common/base/inode_number.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/protection.h"
-#include "store/s3/encoding.h"
+#include "store/cloud/encoding.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -71,13 +71,13 @@ std::string DescribeInode(FsId fs, const Layout& layout, const meta::Inode& inod
     first = false;
     out += fmt::format(R"({{"offset":{},"len":{},"chunk":{})", r.offset, r.len, layout.ChunkOf(r.offset));
     if (r.in_object()) {
-      object::ObjectName name{r.object_id, r.block, r.compaction, fs, r.object_inode};
+      store::ObjectName name{r.object_id, r.block, r.compaction, fs, r.object_inode};
       out += fmt::format(R"(,"kind":"object","object":"{}","object_offset":{})", name.ToString(),
                          r.object_offset);
       if (!r.location.empty()) out += DescribeLocation(r);
     } else if (const auto foreign = ForeignObject::Decode(r.foreign)) {
       out += fmt::format(R"(,"kind":"imported","object":"{}","object_offset":{})",
-                         object::s3::UriEncode(foreign->key, /*keep_slash=*/true), r.object_offset);
+                         store::cloud::UriEncode(foreign->key, /*keep_slash=*/true), r.object_offset);
     } else {
       out += r.is_inline() ? ",\"kind\":\"inline\"" : ",\"kind\":\"zeros\"";
     }

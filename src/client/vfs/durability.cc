@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "common/base/log.h"
 
 namespace curvefs::vfs {

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
 #include "common/base/log.h"

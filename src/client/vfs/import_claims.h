@@ -7,7 +7,7 @@
 
 #include <map>
 
-#include "client/cluster/meta_client.h"
+#include "client/meta/meta_client.h"
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
 

@@ -1,6 +1,6 @@
 #include "client/vfs/kernel_cache.h"
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "common/base/blocking.h"
 #include "common/base/cancellation.h"
 #include "common/base/log.h"

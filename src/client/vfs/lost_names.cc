@@ -4,7 +4,7 @@
 
 #include <map>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "common/base/injected_bug.h"
 
 namespace curvefs::vfs {

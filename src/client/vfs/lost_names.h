@@ -2,7 +2,7 @@
 // creations and renames, and the losses below a directory. NodeTable stores the results. Thread-safe.
 #pragma once
 
-#include "client/cluster/meta_client.h"
+#include "client/meta/meta_client.h"
 #include "client/vfs/node_table.h"
 
 namespace curvefs::vfs {

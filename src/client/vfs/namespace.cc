@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdio>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 
 namespace curvefs::vfs {
 namespace {

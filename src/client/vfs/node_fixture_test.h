@@ -24,7 +24,7 @@ class NodeFixture : public testing::Test {
     nodes_.emplace(data_, &*recovery_, kRootInode, [] {});
   }
 
-  const std::unique_ptr<object::ObjectStore> objects_ = object::MakeMemoryObjectStore();
+  const std::unique_ptr<store::ObjectStore> objects_ = store::MakeMemoryObjectStore();
   test::FakeChunkIndex index_{*objects_};
   data::DataCache data_{index_, *objects_, {.flush_age = std::chrono::hours(1)}};
   const std::unique_ptr<void, decltype(&std::free)> memory_{std::calloc(1, RecoveryTable::kBytes),

@@ -8,8 +8,8 @@
 #include <unordered_map>
 #include <utility>
 
-#include "client/cluster/meta_client.h"
-#include "client/cluster/request_context.h"
+#include "client/meta/meta_client.h"
+#include "client/meta/request_context.h"
 #include "client/vfs/operation_monitor.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"

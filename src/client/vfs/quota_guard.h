@@ -12,8 +12,8 @@
 #include <deque>
 #include <vector>
 
-#include "client/cluster/meta_client.h"
 #include "client/data/data_cache.h"
+#include "client/meta/meta_client.h"
 #include "client/vfs/node.h"
 #include "common/base/mutex.h"
 

@@ -1,6 +1,6 @@
 #include "client/vfs/root_cache.h"
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "meta/model/acl.h"
 
 namespace curvefs::vfs {

@@ -5,7 +5,7 @@
 #include <array>
 #include <unordered_map>
 
-#include "client/cluster/meta_client.h"
+#include "client/meta/meta_client.h"
 #include "common/base/mutex.h"
 
 namespace curvefs::vfs {

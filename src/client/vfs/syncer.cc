@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <map>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "client/vfs/path_finder.h"
 #include "common/base/injected_bug.h"
 #include "common/base/log.h"

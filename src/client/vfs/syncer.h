@@ -7,7 +7,7 @@
 #include <span>
 #include <vector>
 
-#include "client/cluster/meta_client.h"
+#include "client/meta/meta_client.h"
 #include "client/vfs/node_table.h"
 #include "common/base/deferred_task.h"
 

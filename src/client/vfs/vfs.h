@@ -25,8 +25,8 @@
 #include <string_view>
 #include <vector>
 
-#include "client/cluster/meta_client.h"
 #include "client/data/data_cache.h"
+#include "client/meta/meta_client.h"
 #include "client/vfs/control.h"
 #include "client/vfs/recovery_table.h"
 #include "common/base/buffer.h"
@@ -462,7 +462,7 @@ class Vfs {
 
 // Returns the Vfs of a standalone or a cluster file system. `meta`, `objects` and `clock` must outlive it.
 // Call Shutdown() before destroying it, or dirty data may be lost.
-std::unique_ptr<Vfs> MakeVfs(client::MetaClient& meta, object::ObjectStore& objects,
+std::unique_ptr<Vfs> MakeVfs(client::MetaClient& meta, store::ObjectStore& objects,
                              data::DataOptions data_options, VfsOptions options, const Clock& clock);
 
 }  // namespace curvefs::vfs

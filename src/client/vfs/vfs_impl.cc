@@ -2,7 +2,7 @@
 
 namespace curvefs::vfs {
 
-VfsImpl::VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
+VfsImpl::VfsImpl(client::MetaClient& meta, store::ObjectStore& objects, data::DataOptions data_options,
                  VfsOptions options, const Clock& clock)
     : state_(meta, objects, std::move(data_options), std::move(options), clock, *this, writer_,
              [this](Node& node) {
@@ -23,7 +23,7 @@ VfsImpl::~VfsImpl() {
   state_.appender.Stop();
 }
 
-std::unique_ptr<Vfs> MakeVfs(client::MetaClient& meta, object::ObjectStore& objects,
+std::unique_ptr<Vfs> MakeVfs(client::MetaClient& meta, store::ObjectStore& objects,
                              data::DataOptions data_options, VfsOptions options, const Clock& clock) {
   return std::make_unique<VfsImpl>(meta, objects, std::move(data_options), std::move(options), clock);
 }

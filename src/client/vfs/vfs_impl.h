@@ -9,7 +9,7 @@ namespace curvefs::vfs {
 
 class VfsImpl final : public Vfs {
  public:
-  VfsImpl(client::MetaClient& meta, object::ObjectStore& objects, data::DataOptions data_options,
+  VfsImpl(client::MetaClient& meta, store::ObjectStore& objects, data::DataOptions data_options,
           VfsOptions options, const Clock& clock);
   ~VfsImpl() override;
 

@@ -15,7 +15,7 @@ Result<meta::Inode> VirtualFiles::Get(InodeId id) const {
   return inode;
 }
 
-VfsState::VfsState(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v,
+VfsState::VfsState(client::MetaClient& m, store::ObjectStore& o, data::DataOptions d, VfsOptions v,
                    const Clock& c, VfsImpl& vfs, Appender::Target& appends,
                    std::function<void(Node&)> store_attributes)
     : meta(m),

@@ -9,8 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "client/cluster/meta_chunk_index.h"
-#include "client/cluster/snapshot/trash_view.h"
+#include "client/meta/meta_chunk_index.h"
 #include "client/vfs/appender.h"
 #include "client/vfs/deletion_tracker.h"
 #include "client/vfs/import_claims.h"
@@ -55,11 +54,11 @@ class VirtualFiles {
 
 struct VfsState {
   // The constructor does not use `vfs` or `appends`. See Syncer for `store_attributes`.
-  VfsState(client::MetaClient& m, object::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c,
+  VfsState(client::MetaClient& m, store::ObjectStore& o, data::DataOptions d, VfsOptions v, const Clock& c,
            VfsImpl& vfs, Appender::Target& appends, std::function<void(Node&)> store_attributes);
 
   client::MetaClient& meta;
-  object::ObjectStore& objects;
+  store::ObjectStore& objects;
   const VfsOptions options;
   const Layout layout;
   const bool high_latency_store;

@@ -47,7 +47,7 @@ constexpr InodeId MakeInodeId(PartitionId partition, uint64_t counter) {
   return InodeId((uint64_t{partition.value} << kInodeCounterBits) | (counter & kInodeCounterMask));
 }
 
-// A mount presents the inodes of snapshots in these partitions (client/cluster/snapshot/snapshot_meta.h).
+// A mount presents the inodes of snapshots in these partitions (client/features/snapshots/snapshot_meta.h).
 // Real partitions have lower ids.
 inline constexpr PartitionId kFirstSnapshotPartition{0x800000}, kSnapshotsDirectoryPartition{0xfffffe};
 inline constexpr InodeId kSnapshotsDirectory = MakeInodeId(kSnapshotsDirectoryPartition, 1);

@@ -109,8 +109,8 @@ Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch) {
   return {};
 }
 
-Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
-                 std::vector<object::ObjectName>* found, size_t max) {
+Status FindFreed(const kv::View& state, FsId fs, PartitionId partition, std::vector<store::ObjectName>* found,
+                 size_t max) {
   const std::string begin = meta::KindPrefix(fs, partition, meta::KeyKind::kFree);
   return state.ScanPrefix(begin, [&](std::string_view key, std::string_view value) {
     meta::ParsedKey parsed;

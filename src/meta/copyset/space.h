@@ -25,7 +25,7 @@ inline constexpr size_t kMaxListedPacks = 100;
 inline constexpr size_t kMaxListedFreed = 5'000;
 
 // The result has no location, so that a volume does not treat its deletion as that of an uncommitted object.
-inline object::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
+inline store::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
   return {o.object_id, o.block, o.compaction, fs, o.inode};
 }
 
@@ -39,8 +39,8 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
 Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch);
 
 // Appends the freed objects that await deletion to *found, until it has `max` elements.
-Status FindFreed(const kv::View& state, FsId fs, PartitionId partition,
-                 std::vector<object::ObjectName>* found, size_t max = SIZE_MAX);
+Status FindFreed(const kv::View& state, FsId fs, PartitionId partition, std::vector<store::ObjectName>* found,
+                 size_t max = SIZE_MAX);
 // Appends to *found the packs of which less than half is still referenced, examining up to `max` reference
 // count records. *from is a cursor: pass an empty string to start. It is empty again after the last record.
 Status FindUnderusedPacks(const kv::View& state, FsId fs, PartitionId partition, size_t max,

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "meta/copyset/copyset.h"
+#include "meta/copyset/standalone_store.h"
 #include "meta/model/ops/attributes.h"
 #include "meta/model/ops/create.h"
 #include "meta/model/ops/file_data.h"
@@ -147,8 +147,8 @@ class UsageTest : public testing::Test {
   }
   void Open() {
     c.reset();
-    objects = object::MakeDirectoryStore(disk, "/o");
-    auto opened = Copyset::Open(disk, dir, *objects, &format, options, loop);
+    objects = store::MakeDirectoryStore(disk, "/o");
+    auto opened = StandaloneStore::Open(disk, dir, *objects, &format, options, loop);
     ASSERT_TRUE(opened) << opened.error().ToString();
     c = *std::move(opened);
   }
@@ -232,16 +232,16 @@ class UsageTest : public testing::Test {
   test::SimDisk disk;
   std::string dir = "/m";
   ManualLoop loop;
-  CopysetOptions options;
+  StandaloneStoreOptions options;
   meta::SuperBlock format;
-  std::unique_ptr<object::ObjectStore> objects;
-  std::unique_ptr<Copyset> c;
+  std::unique_ptr<store::ObjectStore> objects;
+  std::unique_ptr<StandaloneStore> c;
 };
 
 // Runs random operations on few directories and names, so that they often conflict.
 class RandomTree {
  public:
-  RandomTree(uint64_t seed, Copyset** c) : random_(seed), c_(c) {}
+  RandomTree(uint64_t seed, StandaloneStore** c) : random_(seed), c_(c) {}
   void Step() {
     const InodeId dir = Pick(dirs_), to = Pick(dirs_);
     const std::string name = Name(), other = Name();
@@ -309,7 +309,7 @@ class RandomTree {
     if (made) list->push_back(made->id);
   }
   std::mt19937_64 random_;
-  Copyset** c_;
+  StandaloneStore** c_;
   std::vector<InodeId> dirs_ = {kRootInode}, files_;
 };
 
@@ -317,7 +317,7 @@ TEST_F(UsageTest, AgreesWithAWalkUnderRandomOperationsAndRestarts) {
   for (uint64_t seed = 1; seed <= 6; ++seed) {
     dir = "/m" + std::to_string(seed);
     Open();
-    Copyset* copyset = c.get();
+    StandaloneStore* copyset = c.get();
     RandomTree tree(seed, &copyset);
     for (int i = 0; i < 50; ++i) tree.Step();
     ASSERT_TRUE(c->TrackUsage().ok());

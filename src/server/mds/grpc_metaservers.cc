@@ -10,7 +10,7 @@
 #include "common/net/grpc/credentials.h"
 #include "common/net/grpc/unary_client.h"
 #include "meta/proto/meta_wire.h"
-#include "server/mds/etcd/etcd_channels.h"
+#include "server/mds/etcd/grpc_channels.h"
 #include "server/mds/metaservers.h"
 
 namespace curvefs::mds {
@@ -23,7 +23,7 @@ class GrpcMetaservers final : public Metaservers {
  public:
   GrpcMetaservers(Loop& loop, Duration timeout, std::shared_ptr<grpc::ChannelCredentials> credentials,
                   bool tls)
-      : calls_(std::make_shared<EtcdChannels>(loop, timeout, Channels())),
+      : calls_(std::make_shared<GrpcChannels>(loop, timeout, Channels())),
         credentials_(std::move(credentials)),
         tls_(tls) {}
   ~GrpcMetaservers() override { calls_->Close(); }
@@ -81,7 +81,7 @@ class GrpcMetaservers final : public Metaservers {
   }
 
   // Tracks the calls in flight and posts their results to the loop.
-  const std::shared_ptr<EtcdChannels> calls_;
+  const std::shared_ptr<GrpcChannels> calls_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
   const bool tls_;
   std::map<std::string, std::shared_ptr<grpc::Channel>> channels_;

@@ -1,5 +1,5 @@
 # Copysets and their request handlers. This library depends on no transport and no concrete Raft engine.
-set(directories delegation lease replica session sharing)
+set(directories delegation lease quotas replica session)
 curvefs_library(metaserver DIRS ${directories} handlers
                 USES curvefs_copyset curvefs_raft absl::flat_hash_map absl::flat_hash_set absl::inlined_vector)
 curvefs_test(metaserver DIRS ${directories} USES curvefs_metaserver)

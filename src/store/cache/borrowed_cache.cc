@@ -4,7 +4,7 @@
 #include "common/base/timed_disk.h"
 #include "store/forwarding_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // An open file still occupies the disk after the owner has evicted it, so the number is small.
@@ -60,4 +60,4 @@ Result<std::unique_ptr<ObjectStore>> BorrowDiskCache(Disk& disk, std::unique_ptr
   return std::make_unique<BorrowedCache>(std::move(inner), std::move(caches));
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

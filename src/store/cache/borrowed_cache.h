@@ -10,7 +10,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Returns a thread-safe store that tries the cache directories before it reads from `inner`, and never
 // modifies them. `dirs` and `uuid` are as in DiskCacheOptions. `disk` must outlive the result. Returns
@@ -19,4 +19,4 @@ Result<std::unique_ptr<ObjectStore>> BorrowDiskCache(Disk& disk, std::unique_ptr
                                                      const std::vector<std::string>& dirs,
                                                      const std::string& uuid);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

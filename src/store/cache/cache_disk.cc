@@ -11,7 +11,7 @@
 #include "common/base/private_path.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr size_t kMaxOrderBytes = 128 << 20;
@@ -481,4 +481,4 @@ void CacheDisk::RecordResult(const Status& status) {
            {{"path", path_}, {"error", status}});
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

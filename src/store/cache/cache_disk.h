@@ -26,7 +26,7 @@
 #include "store/cache/cache_order.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Thread-safe once opened.
 class CacheDisk {
@@ -149,4 +149,4 @@ class CacheDisk {
   std::set<ObjectName> undeleted_ CURVEFS_GUARDED_BY(undeleted_mu_);
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

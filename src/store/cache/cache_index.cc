@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr size_t kMaxRemembered = 8192;
@@ -95,4 +95,4 @@ void RecentObjects::Forget(const ObjectName& name) {
   std::erase(order_, name);
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -10,7 +10,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Records which objects are on which cache disk, how much space they take, and their eviction order.
 class CacheIndex {
@@ -85,4 +85,4 @@ class RecentObjects {
   std::set<ObjectName> names_;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

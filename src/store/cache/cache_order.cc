@@ -4,7 +4,7 @@
 #include "common/base/format.h"
 #include "common/base/hash.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr std::string_view kMagic{"CFSORDER", 8};
@@ -64,4 +64,4 @@ Result<std::vector<CachedObject>> DecodeCacheOrder(std::string_view bytes) {
   return objects;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

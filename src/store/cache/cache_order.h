@@ -15,7 +15,7 @@
 #include "common/base/status.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 struct CachedObject {
   ObjectName name;
@@ -31,4 +31,4 @@ std::string EncodeCacheOrder(std::span<const CachedObject> objects);
 // Returns kCorrupt or kUnsupportedVersion if the bytes cannot be decoded.
 Result<std::vector<CachedObject>> DecodeCacheOrder(std::string_view bytes);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

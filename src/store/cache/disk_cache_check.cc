@@ -4,7 +4,7 @@
 #include "common/base/log.h"
 #include "store/cache/disk_cache_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 void DiskCacheStore::CheckDisks() {
   if (options_.read_only) return;
@@ -122,4 +122,4 @@ DiskCacheStore::Presence DiskCacheStore::Verify(const ObjectName& name) {
   return Presence::kLost;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -10,7 +10,7 @@
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 namespace fs = std::filesystem;
@@ -155,4 +155,4 @@ TEST_F(CacheRecoveryTest, ReportsAPendingObjectThatIsGone) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -11,7 +11,7 @@
 #include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 class HungCacheTest : public testing::Test {
@@ -162,4 +162,4 @@ TEST_F(HungCacheTest, StartFailsInsteadOfHanging) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -13,7 +13,7 @@
 #include "common/base/log.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // Returns false if the range exceeds `data`.
@@ -596,4 +596,4 @@ DiskCacheStats DiskCacheStore::stats() const {
   return s;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

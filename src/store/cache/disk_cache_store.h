@@ -42,7 +42,7 @@
 #include "store/forwarding_store.h"
 #include "store/pack_budget.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 struct DiskCacheOptions {
   std::vector<std::string> dirs;              // One per disk. Objects are distributed by hash.
@@ -251,4 +251,4 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   std::optional<FillQueue> fills_;  // Set by Open. Its writes use the other members.
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -16,7 +16,7 @@
 #include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 using test::SimDisk;
@@ -982,4 +982,4 @@ TEST(CacheOrder, RoundTripsAndRejectsDamage) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -11,7 +11,7 @@
 #include "store/cache/disk_cache_store.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Returns true if the object may become pending, which requires that before_writeback has succeeded. The
 // caller must then decrement putting_ after its attempt.
@@ -485,4 +485,4 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
   return {};
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

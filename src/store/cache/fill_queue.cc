@@ -2,7 +2,7 @@
 
 #include <utility>
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 FillQueue::FillQueue(Writer write, bool waits) : write_(std::move(write)), waits_(waits) {}
 
@@ -89,4 +89,4 @@ void FillQueue::WriteWaiting() {
   }
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -12,7 +12,7 @@
 #include "common/base/mutex.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Thread-safe. An object stays in the queue until its write has returned.
 class FillQueue {
@@ -55,4 +55,4 @@ class FillQueue {
   DeferredTask writer_{[this] { WriteWaiting(); }, /*max_runs=*/2};
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -3,7 +3,7 @@
 
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Implementations are thread-safe, and block during their I/O.
 class Warmable {
@@ -18,4 +18,4 @@ class Warmable {
   virtual bool Evict(const ObjectName& name) = 0;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -9,7 +9,7 @@
 #include "store/forwarding_store.h"
 #include "store/object_lru.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr size_t kMaxLayouts = 4096;  // The size of the layout cache. An entry takes a few hundred bytes.
@@ -193,4 +193,4 @@ std::unique_ptr<ObjectStore> MakeCodecStore(std::unique_ptr<ObjectStore> inner, 
   return std::make_unique<CodecStore>(std::move(inner), std::move(options));
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

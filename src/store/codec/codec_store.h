@@ -11,7 +11,7 @@
 #include "store/codec/coded_format.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 struct CodecOptions {
   Compression compression = Compression::kNone;
@@ -24,4 +24,4 @@ struct CodecOptions {
 // The returned store accepts objects of up to kBlockSize bytes. Encoding adds at most kMaxCodecOverhead.
 std::unique_ptr<ObjectStore> MakeCodecStore(std::unique_ptr<ObjectStore> inner, CodecOptions options);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -16,7 +16,7 @@
 #include "test/support/golden.h"
 #include "test/support/memory_object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 std::string Noise(size_t n, uint64_t seed = 1) {
@@ -268,4 +268,4 @@ TEST(DataKeyTest, MalformedWrappedKeyIsRejected) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -13,7 +13,7 @@
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr uint32_t kRawBit = uint32_t{1} << 31;
@@ -239,4 +239,4 @@ std::string EncodeObject(const ObjectName& name, const BufferList& data, Compres
   return out;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

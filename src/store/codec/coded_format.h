@@ -27,7 +27,7 @@
 #include "store/codec/data_key.h"
 #include "store/object_store.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 enum class Compression : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2 };
 std::string_view CompressionName(Compression c);              // "none", "lz4" or "zstd".
@@ -89,4 +89,4 @@ class CodedLayout {
 std::string EncodeObject(const ObjectName& name, const BufferList& data, Compression compression,
                          const DataKey* key, std::string salt = {});
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

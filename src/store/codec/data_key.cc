@@ -14,7 +14,7 @@
 #include "common/base/format.h"
 #include "common/base/gcm.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr std::string_view kScrypt = "scrypt";
@@ -152,7 +152,7 @@ Result<DataKey> UnwrapScrypt(const std::vector<std::string_view>& parts, std::st
 Result<std::string> WrapWithPassphrase(const DataKey& key, std::string_view uuid, std::string_view passphrase,
                                        uint32_t log_n) {
   if (passphrase.empty()) return Fail(Code::kInvalid, "the passphrase is empty");
-  const std::string salt = object::Random(kSaltBytes);
+  const std::string salt = store::Random(kSaltBytes);
   ASSIGN_OR_RETURN(const DataKey wrapping, DeriveFromPassphrase(passphrase, salt, log_n));
   std::string sealed(DataKey::kBytes + Gcm::kTagBytes, '\0');
   // A fixed nonce is safe, because the random salt makes the wrapping key unique and it encrypts only this
@@ -201,4 +201,4 @@ Result<DataKey> Unwrap(std::string_view wrapped, std::string_view uuid, std::str
   return key;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

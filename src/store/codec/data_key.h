@@ -12,7 +12,7 @@
 #include "common/base/gcm.h"
 #include "common/base/status.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // The scrypt cost parameter. scrypt needs 2^log_n KiB of memory, so 17 means 128 MiB and a few tenths of a
 // second.
@@ -31,4 +31,4 @@ Result<std::string> WrappedWith(std::string_view wrapped);
 // wrong, kInvalid if it should be a private RSA key but is not, and kCorrupt if `wrapped` is damaged.
 Result<DataKey> Unwrap(std::string_view wrapped, std::string_view uuid, std::string_view secret);
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -15,7 +15,7 @@
 #include "common/base/format.h"
 #include "common/base/timed_calls.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // A block device or an image file.
@@ -172,4 +172,4 @@ Result<std::unique_ptr<BlockDevice>> OpenBlockDevice(const std::string& url, boo
   return Fail(Code::kInvalid, fmt::format("'{}' is neither volume:PATH nor nbd://HOST:PORT/EXPORT", url));
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

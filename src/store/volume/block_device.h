@@ -13,7 +13,7 @@
 #include "common/base/status.h"
 #include "common/base/volume_extent.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // The methods return these errors:
 //   kIo           The device reported a failure. The request is over.
@@ -55,4 +55,4 @@ Result<std::unique_ptr<BlockDevice>> OpenNbdDevice(const std::string& url, bool 
 // The kUnavailable error for a request whose `start_by` has passed.
 Status WriteLeaseExpired();
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

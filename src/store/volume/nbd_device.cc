@@ -16,7 +16,7 @@
 #include "common/base/shared_library.h"
 #include "store/volume/block_device.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr size_t kMaxNbdConnections = 8;
@@ -260,4 +260,4 @@ Result<std::unique_ptr<BlockDevice>> OpenNbdDevice(const std::string& url, bool 
   return device;
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -19,7 +19,7 @@
 #include "common/base/log.h"
 #include "common/base/shared_library.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 constexpr std::string_view kVolumeMagic{"CFSVOL1\0", 8};
@@ -251,4 +251,4 @@ Status Volume::Unclaim() {
   return RetryLoop([&] { return WriteSlots(""); }, /*verify=*/false);
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

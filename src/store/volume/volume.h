@@ -14,12 +14,12 @@
 #include "common/base/status.h"
 #include "store/volume/block_device.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 struct VolumeSuperblock {
   std::string uuid;  // Of the file system, in text form.
   std::string name;
-  // The owner among the copies of the metadata; see client/fs/store_ownership.h.
+  // The owner among the copies of the metadata; see client/assembly/store_ownership.h.
   uint64_t generation = 0;
   std::vector<std::string> directories;
 };
@@ -75,4 +75,4 @@ class Volume {
   std::atomic<uint64_t> retries_{0};
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

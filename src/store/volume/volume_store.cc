@@ -8,7 +8,7 @@
 #include "common/base/format.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 // An object is committed or deleted long before this many others have been written. One that is deleted
@@ -234,4 +234,4 @@ Result<DiskSpace> VolumeStore::Space() {
   return DiskSpace{.total_bytes = size};
 }
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -16,7 +16,7 @@
 #include "store/object_store.h"
 #include "store/volume/volume.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Provides the space for new objects. Implementations are thread-safe.
 class VolumeAllocator {
@@ -85,4 +85,4 @@ class VolumeStore final : public ObjectStore {
   std::map<ObjectName, Written> recent_ CURVEFS_GUARDED_BY(mu_);
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

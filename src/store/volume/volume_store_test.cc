@@ -6,7 +6,7 @@
 #include "test/support/fake_allocator.h"
 #include "test/support/memory_device.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 namespace {
 
 using namespace std::chrono_literals;
@@ -127,4 +127,4 @@ TEST_F(VolumeStoreTest, StopsRetryingIfDeviceHasAnotherFileSystem) {
 }
 
 }  // namespace
-}  // namespace curvefs::object
+}  // namespace curvefs::store

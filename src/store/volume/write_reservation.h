@@ -12,7 +12,7 @@
 #include "common/base/volume_extent.h"
 #include "store/object_format.h"
 
-namespace curvefs::object {
+namespace curvefs::store {
 
 // Returns the bytes of a volume that new writes must leave free. Compaction needs them to free more, and
 // they absorb the padding of objects. Except on the smallest volumes, one object of any size fits.
@@ -44,4 +44,4 @@ class WriteReservation {
   virtual bool CoversDirtyData() = 0;
 };
 
-}  // namespace curvefs::object
+}  // namespace curvefs::store

@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
-#include "client/fs/cluster_data.h"
-#include "client/fs/fs_info.h"
-#include "client/host/token_file.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/fs_info.h"
+#include "client/local_state/token_file.h"
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/net/token.h"
@@ -65,7 +65,7 @@ Status ConfirmNewToken(Cluster& cluster, const std::string& fs_name) {
 // Wrong credentials would break every mount, so they must open the data store first.
 Result<proto::S3Keys> VerifiedLocalKeys(Cluster& cluster, const proto::FsInfo& fs, bool read_only,
                                         const fs::ObjectsOptions& store) {
-  ASSIGN_OR_RETURN(const auto location, object::s3::Location::Parse(fs::DataStoreText(fs)));
+  ASSIGN_OR_RETURN(const auto location, store::cloud::Location::Parse(fs::DataStoreText(fs)));
   ASSIGN_OR_RETURN(const auto credentials, fs::LocalCredentials(Disk::Posix(), location.provider));
   if (credentials.secret_key.empty())
     return Fail(

@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "client/cluster/mds/mds_routes.h"
+#include "client/meta/mds/mds_routes.h"
 #include "common/base/status.h"
 #include "tools/admin/cluster.h"
 

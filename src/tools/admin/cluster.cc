@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/host/token_file.h"
+#include "client/local_state/token_file.h"
 #include "common/base/format.h"
 
 namespace curvefs::admin {

@@ -11,8 +11,8 @@
 #include <string>
 #include <utility>
 
-#include "client/cluster/mds/mds_client.h"
-#include "client/cluster/rpc/admin_client.h"
+#include "client/meta/mds/mds_client.h"
+#include "client/meta/net/admin_client.h"
 #include "common/base/clock.h"
 #include "common/base/status.h"
 #include "common/net/tls.h"

@@ -19,10 +19,10 @@
 #include <sstream>
 #include <thread>
 
-#include "client/control/control_client.h"
-#include "client/fs/mount_meters.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/assembly/mount_meters.h"
+#include "client/commands/control_client.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
 #include "tools/admin/json.h"

@@ -6,12 +6,12 @@
 #include <memory>
 #include <random>
 
-#include "client/cluster/cluster_meta.h"
-#include "client/cluster/mds/mds_routes.h"
-#include "client/cluster/space/cluster_space.h"
-#include "client/fs/cluster_data.h"
-#include "client/fs/cluster_generation.h"
-#include "client/fs/fs_info.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/cluster_generation.h"
+#include "client/assembly/fs_info.h"
+#include "client/features/volumes/cluster_space.h"
+#include "client/meta/cluster_meta.h"
+#include "client/meta/mds/mds_routes.h"
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/layout.h"
@@ -114,7 +114,7 @@ Status CheckStoreHasNoObjects(const proto::FsInfo& fs, fs::ObjectsOptions store)
   bool found = false;
   RETURN_IF_ERROR(opened.store->List(
       ObjectId(0),
-      [&](const object::ObjectName&) {
+      [&](const store::ObjectName&) {
         found = true;
         return false;
       },
@@ -385,7 +385,7 @@ Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& nam
   if (image.compression() != "none") request.mutable_codes()->set_compression(image.compression());
   if (!image.wrapped_key().empty()) {
     ASSIGN_OR_RETURN(*request.mutable_codes()->mutable_encrypted_with(),
-                     object::WrappedWith(image.wrapped_key()));
+                     store::WrappedWith(image.wrapped_key()));
     request.mutable_codes()->set_wrapped_key(image.wrapped_key());
   }
   if (request.storage_case() == proto::CreateFsRequest::kDirectory)

@@ -7,8 +7,8 @@
 #include <string>
 #include <vector>
 
-#include "client/fs/data_stack.h"
-#include "client/fs/objects.h"
+#include "client/assembly/data_stack.h"
+#include "client/assembly/objects.h"
 #include "common/base/status.h"
 #include "meta/proto/backup.pb.h"
 #include "meta/proto/mds.pb.h"

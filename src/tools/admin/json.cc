@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/fs/cluster_data.h"
+#include "client/assembly/cluster_data.h"
 #include "common/base/format.h"
 
 namespace curvefs::admin {

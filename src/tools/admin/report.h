@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "client/cluster/mds/mds_client.h"
+#include "client/meta/mds/mds_client.h"
 #include "common/base/status.h"
 #include "meta/proto/copyset.pb.h"
 #include "meta/proto/heartbeat.pb.h"

@@ -5,8 +5,8 @@
 #include <ostream>
 #include <utility>
 
-#include "client/fs/data_stack.h"
-#include "client/host/token_file.h"
+#include "client/assembly/data_stack.h"
+#include "client/local_state/token_file.h"
 #include "common/base/format.h"
 #include "common/base/json.h"
 #include "common/base/printable.h"
@@ -351,12 +351,12 @@ Status MapHeader(Fields& f, Original& original, uint64_t version = 0) {
   f.Map("name", d.name);
   if (!cluster) {
     f.Require("uuid", UuidBytes(d.uuid).has_value());
-    std::string engine(EngineName(d.engine)), compress(object::CompressionName(d.compress));
+    std::string engine(EngineName(d.engine)), compress(store::CompressionName(d.compress));
     f.Map("engine", engine);
     f.Map("compress", compress);
     RETURN_IF_ERROR(f.status());
     ASSIGN_OR_RETURN(d.engine, fs::ParseEngine(engine));
-    ASSIGN_OR_RETURN(d.compress, object::ParseCompression(compress.empty() ? "none" : compress));
+    ASSIGN_OR_RETURN(d.compress, store::ParseCompression(compress.empty() ? "none" : compress));
     f.Map("wrapped_key", d.wrapped_key, kIfSet);
     // A directory that is loaded from the dump is a copy, and does not own a shared data store.
     f.Map("store_generation", d.store_generation, kIfSet);

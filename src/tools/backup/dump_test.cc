@@ -4,7 +4,7 @@
 
 #include <sstream>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "meta/model/keys.h"

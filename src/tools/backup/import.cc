@@ -6,8 +6,8 @@
 #include <filesystem>
 #include <ranges>
 
-#include "client/fs/cluster_data.h"
-#include "client/host/token_file.h"
+#include "client/assembly/cluster_data.h"
+#include "client/local_state/token_file.h"
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
@@ -41,7 +41,7 @@ Result<fs::FsDescription> DescriptionOfImage(const proto::FsImage& image) {
                                 .chunk_size = image.chunk_size(),
                                 .block_size = image.block_size(),
                                 .wrapped_key = image.wrapped_key()};
-  ASSIGN_OR_RETURN(description.compress, object::ParseCompression(image.compression()));
+  ASSIGN_OR_RETURN(description.compress, store::ParseCompression(image.compression()));
   return description;
 }
 

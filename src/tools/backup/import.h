@@ -5,10 +5,10 @@
 #include <functional>
 #include <string>
 
-#include "client/fs/bucket/foreign_check.h"
-#include "client/fs/data_stack.h"
-#include "client/fs/objects.h"
-#include "client/tree/backup.h"
+#include "client/assembly/data_stack.h"
+#include "client/assembly/objects.h"
+#include "client/features/backup/backup.h"
+#include "client/features/buckets/foreign_check.h"
 #include "common/base/disk.h"
 #include "meta/kv/write_batch.h"
 
@@ -40,7 +40,7 @@ Status ImportStandalone(Disk& disk, const std::string& dir, const Original& orig
 
 // A backup that has been verified.
 struct OpenedBackup {
-  std::unique_ptr<object::ObjectStore> store;
+  std::unique_ptr<store::ObjectStore> store;
   proto::BackupManifest manifest;
   proto::FsImage image;
   fs::BackupKeys keys;

@@ -9,12 +9,12 @@
 
 namespace curvefs::tools {
 
-Status CheckCopyIsCurrent(object::ObjectStore& store,
+Status CheckCopyIsCurrent(store::ObjectStore& store,
                           const std::function<Result<std::string>()>& read_catalog) {
   uint64_t newest = 0;
-  RETURN_IF_ERROR(store.List(ObjectId(object::kFirstBackupObjectId), [&](const object::ObjectName& name) {
+  RETURN_IF_ERROR(store.List(ObjectId(store::kFirstBackupObjectId), [&](const store::ObjectName& name) {
     const bool is_manifest = name.block == 0;
-    if (is_manifest) newest = std::max(newest, name.object_id.value - object::kFirstBackupObjectId);
+    if (is_manifest) newest = std::max(newest, name.object_id.value - store::kFirstBackupObjectId);
     return true;
   }));
   if (newest == 0) return {};

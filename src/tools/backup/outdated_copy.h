@@ -12,7 +12,7 @@ namespace curvefs::tools {
 
 // Returns kNotPermitted if the store has a complete backup that is newer than all that the metadata knows.
 // `read_catalog` returns its encoded SnapshotCatalog, or an empty string if there is none.
-Status CheckCopyIsCurrent(object::ObjectStore& store,
+Status CheckCopyIsCurrent(store::ObjectStore& store,
                           const std::function<Result<std::string>()>& read_catalog);
 // The same for the unmounted standalone file system in `path`.
 Status CheckCopyIsCurrent(Disk& disk, const std::string& path);

@@ -2,8 +2,8 @@
 #include <cstdio>
 #include <memory>
 
-#include "client/fs/cluster_data.h"
-#include "client/fs/fs_info.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/fs_info.h"
 #include "common/config/values.h"
 #include "store/codec/data_key.h"
 #include "tools/admin/access.h"
@@ -169,16 +169,16 @@ struct PassphraseArgs : MdsArgs {
 
 // Wraps the data key with the new passphrase. Succeeds without a change if it has that one already.
 Result<std::string> Rewrap(const fs::FsDescription& description, const PassphraseArgs& args) {
-  if (object::WrappedWith(description.wrapped_key) != "passphrase")
+  if (store::WrappedWith(description.wrapped_key) != "passphrase")
     return Fail(Code::kInvalid, args.fs + " is not encrypted with a passphrase");
   ASSIGN_OR_RETURN(const fs::Secret old,
                    fs::ReadSecret(Disk::Posix(), args.old_file, "", std::getenv(fs::kPassphraseVariable)));
   ASSIGN_OR_RETURN(const fs::Secret next, fs::ReadSecret(Disk::Posix(), args.new_file, "", nullptr));
   if (!old.given() || !next.given())
     return Fail(Code::kInvalid, "give both --encrypt-passphrase-file and --new-passphrase-file");
-  const auto key = object::Unwrap(description.wrapped_key, description.uuid, old.passphrase);
-  if (key) return object::WrapWithPassphrase(*key, description.uuid, next.passphrase);
-  if (object::Unwrap(description.wrapped_key, description.uuid, next.passphrase))
+  const auto key = store::Unwrap(description.wrapped_key, description.uuid, old.passphrase);
+  if (key) return store::WrapWithPassphrase(*key, description.uuid, next.passphrase);
+  if (store::Unwrap(description.wrapped_key, description.uuid, next.passphrase))
     return description.wrapped_key;
   return Fail(key.error());
 }

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <memory>
 
-#include "client/host/token_file.h"
+#include "client/local_state/token_file.h"
 #include "common/base/clock.h"
 #include "common/base/printable.h"
 #include "common/config/log.h"

@@ -2,8 +2,8 @@
 
 #include <cstdlib>
 
-#include "client/fs/commands/control_commands.h"
-#include "client/host/token_file.h"
+#include "client/commands/control_commands.h"
+#include "client/local_state/token_file.h"
 #include "common/base/format.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/output.h"

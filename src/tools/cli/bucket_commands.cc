@@ -12,7 +12,7 @@
 #include "common/base/private_path.h"
 #include "common/config/values.h"
 #include "meta/proto/metaserver.pb.h"
-#include "store/s3/location.h"
+#include "store/cloud/location.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
 #include "tools/cli/connections.h"
@@ -94,7 +94,7 @@ class TransferRun {
 };
 
 Result<fs::ControlFields> TransferArguments(const TransferArgs& args) {
-  RETURN_IF_ERROR(StatusOnly(object::s3::Location::Parse(args.address.url(), /*is_data_store=*/false)));
+  RETURN_IF_ERROR(StatusOnly(store::cloud::Location::Parse(args.address.url(), /*is_data_store=*/false)));
   return fs::ControlFields{{"address", Base64Encode(args.address.SerializeAsString())},
                            {"dry_run", args.dry_run}};
 }

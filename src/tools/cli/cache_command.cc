@@ -5,9 +5,9 @@
 #include <cstdlib>
 #include <memory>
 
-#include "client/host/mount_source.h"
-#include "client/setup/mount_environment.h"
-#include "client/setup/mount_request.h"
+#include "client/local_state/mount_source.h"
+#include "client/options/mount_environment.h"
+#include "client/options/mount_request.h"
 #include "common/base/memory.h"
 #include "common/base/printable.h"
 #include "common/config/log.h"

@@ -5,8 +5,8 @@
 #include <cstdio>
 #include <memory>
 
-#include "client/host/mount_table.h"
-#include "client/host/token_file.h"
+#include "client/local_state/mount_table.h"
+#include "client/local_state/token_file.h"
 #include "common/base/disk.h"
 #include "common/base/private_path.h"
 #include "tools/cli/commands.h"

@@ -12,8 +12,8 @@
 #include <future>
 #include <thread>
 
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/ids.h"
 #include "common/config/exit_code.h"

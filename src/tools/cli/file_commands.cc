@@ -4,7 +4,7 @@
 #include <set>
 #include <span>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/printable.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"

@@ -2,9 +2,9 @@
 #include <cstdlib>
 #include <memory>
 
-#include "client/fs/cluster_data.h"
-#include "client/fs/fs_info.h"
-#include "client/host/mount_table.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/fs_info.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
@@ -166,7 +166,7 @@ Status RunFsCreate(admin::Cluster& cluster, const FsCreateArgs& args) {
       data && data->starts_with(fs::kDirectoryData) && *data != fs::kDirectoryData)
     data = fmt::format("{}{}", fs::kDirectoryData, fs::AbsolutePath(data->substr(fs::kDirectoryData.size())));
   options.store.data = options.store.data.transform(fs::AbsoluteStoreUrl);
-  ASSIGN_OR_RETURN(options.codecs.compress, object::ParseCompression(args.compress));
+  ASSIGN_OR_RETURN(options.codecs.compress, store::ParseCompression(args.compress));
   ASSIGN_OR_RETURN(options.codecs.secret,
                    fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                   std::getenv(fs::kPassphraseVariable)));

@@ -4,12 +4,12 @@
 
 #include <algorithm>
 
-#include "client/control/control_client.h"
-#include "client/host/fs_dir.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/commands/control_client.h"
+#include "client/local_state/fs_dir.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/format.h"
-#include "store/s3/location.h"
+#include "store/cloud/location.h"
 
 namespace curvefs::cli {
 namespace {
@@ -57,7 +57,7 @@ Result<FileUrl> ParseFileUrl(const std::string& text, const std::string& mds) {
 
 Result<std::string> ResolveSource(const std::string& text, const std::string& mds, Prefer prefer) {
   if (text.empty() || fs::IsClusterSource(text)) return text;
-  if (object::s3::ProviderOf(text))
+  if (store::cloud::ProviderOf(text))
     return Fail(
         Code::kInvalid,
         fmt::format(
@@ -100,7 +100,7 @@ Status CheckUnambiguous(const std::string& text, const std::string& mds) {
 }
 
 Result<std::string> ResolveUnlessPath(const std::string& text, const std::string& mds) {
-  if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text) && !object::s3::ProviderOf(text)) {
+  if (!text.starts_with(kFileUrlScheme) && !fs::IsClusterSource(text) && !store::cloud::ProviderOf(text)) {
     if (text.contains('/') && !IsStandaloneDir(text)) return "";
     // A mount is not bypassed even if it is unusable, because it may have restrictions or unwritten data.
     if (fs::FindMount(fs::AbsolutePath(text)) || fs::ControlClient::For(fs::AbsolutePath(text))) return "";
@@ -138,7 +138,7 @@ bool IsStandaloneDir(const std::string& path) {
 }
 
 bool IsStoreUrl(const std::string& text) {
-  return object::s3::ProviderOf(text) || text.starts_with("dir:");
+  return store::cloud::ProviderOf(text) || text.starts_with("dir:");
 }
 
 }  // namespace curvefs::cli

@@ -8,8 +8,8 @@
 #include <iostream>
 #include <memory>
 
-#include "client/host/mount_table.h"
-#include "client/host/token_file.h"
+#include "client/local_state/mount_table.h"
+#include "client/local_state/token_file.h"
 #include "common/base/log.h"
 #include "common/config/log.h"
 #include "common/net/token.h"

@@ -4,7 +4,7 @@
 #include <memory>
 #include <sstream>
 
-#include "client/host/fs_dir.h"
+#include "client/local_state/fs_dir.h"
 #include "common/base/disk.h"
 #include "common/base/ids.h"
 #include "common/config/values.h"
@@ -67,10 +67,10 @@ Result<Json> DescribeStandaloneDir(const std::string& path) {
   ASSIGN_OR_RETURN(const std::string text, Disk::Posix().ReadWholeFile(file, kMaxDescriptionBytes));
   ASSIGN_OR_RETURN(const fs::FsDescription d, fs::ParseDescription(text, file));
   Json json = {{"uuid", d.uuid}, {"name", d.name}, {"engine", EngineName(d.engine)}, {"format", d.format}};
-  json["compress"] = object::CompressionName(d.compress);
+  json["compress"] = store::CompressionName(d.compress);
   json["encrypted"] = !d.wrapped_key.empty();
   if (!d.wrapped_key.empty()) {
-    ASSIGN_OR_RETURN(json["encrypted_with"], object::WrappedWith(d.wrapped_key));
+    ASSIGN_OR_RETURN(json["encrypted_with"], store::WrappedWith(d.wrapped_key));
   }
   ASSIGN_OR_RETURN(json["uploads_waiting"], Disk::Posix().Exists(path + "/writeback"));
   return json;

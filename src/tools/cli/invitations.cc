@@ -8,7 +8,7 @@
 #include <cstring>
 #include <optional>
 
-#include "client/host/token_file.h"
+#include "client/local_state/token_file.h"
 #include "common/base/disk.h"
 #include "common/net/authority.h"
 #include "tools/admin/topology.h"

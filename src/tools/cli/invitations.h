@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "client/cluster/mds/invitation.h"
+#include "client/meta/mds/invitation.h"
 #include "tools/admin/access.h"
 #include "tools/cli/output.h"
 

@@ -13,10 +13,10 @@
 #include <memory>
 #include <sstream>
 
-#include "client/control/control_client.h"
-#include "client/fs/mount_meters.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
+#include "client/assembly/mount_meters.h"
+#include "client/commands/control_client.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/clock.h"
 #include "common/config/values.h"
@@ -137,7 +137,7 @@ Status RunStats(const LiveArgs& args) {
 
 // ---- trace and profile
 
-// See client/control/trace.h.
+// See client/commands/trace.h.
 Status FollowOperations(const std::string& path, Duration duration,
                         const std::function<void(const fs::ControlFields&)>& on_line) {
   ASSIGN_OR_RETURN(const std::string mount_point, FindMountPoint(path));

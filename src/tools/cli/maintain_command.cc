@@ -8,7 +8,7 @@
 #include <cstdio>
 #include <memory>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/config/log.h"

@@ -8,14 +8,14 @@
 #include <filesystem>
 #include <memory>
 
-#include "client/cluster/mds/invitation.h"
-#include "client/host/mount_source.h"
-#include "client/host/token_file.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/token_file.h"
+#include "client/meta/mds/invitation.h"
 #include "client/mount/helper_options.h"
 #include "client/mount/mount.h"
 #include "client/mount/remount.h"
 #include "client/mount/upgrade.h"
-#include "client/setup/mount_environment.h"
+#include "client/options/mount_environment.h"
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/memory.h"

@@ -3,7 +3,7 @@
 #include <cstdio>
 #include <memory>
 
-#include "client/host/token_file.h"
+#include "client/local_state/token_file.h"
 #include "common/base/format.h"
 #include "common/net/recovery_key.h"
 #include "tools/admin/access.h"

@@ -3,7 +3,7 @@
 #include <fstream>
 #include <memory>
 
-#include "client/host/fs_dir.h"
+#include "client/local_state/fs_dir.h"
 #include "common/config/config.h"
 #include "common/config/shell_completion.h"
 #include "common/config/text.h"

@@ -4,11 +4,11 @@
 #include <iostream>
 #include <thread>
 
-#include "client/fs/cluster_data.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
-#include "client/host/token_file.h"
-#include "client/setup/mount_environment.h"
+#include "client/assembly/cluster_data.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
+#include "client/local_state/token_file.h"
+#include "client/options/mount_environment.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
@@ -205,7 +205,7 @@ Status LoadDump(LoadArgs& args) {
                 .s3_style = unless_empty(url.s3_style),
                 .s3_ca = unless_empty(url.s3_ca)};
   // The credentials of one provider must not be sent to the endpoint of another.
-  if (object::s3::ProviderOf(args.store.data.value_or("")) != object::s3::ProviderOf(url.data))
+  if (store::cloud::ProviderOf(args.store.data.value_or("")) != store::cloud::ProviderOf(url.data))
     args.store = {.data = args.store.data};
   return ImportFileSystem(args, original, 0);
 }

@@ -5,7 +5,7 @@
 #include <cstdio>
 #include <filesystem>
 
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"

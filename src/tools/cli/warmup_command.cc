@@ -3,7 +3,7 @@
 #include <map>
 #include <memory>
 
-#include "client/control/warmup.h"
+#include "client/commands/warmup.h"
 #include "common/config/values.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"

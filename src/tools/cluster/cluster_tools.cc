@@ -7,15 +7,15 @@
 #include <optional>
 #include <utility>
 
-#include "client/cluster/mds/mds_client.h"
-#include "client/cluster/mds/mds_session.h"
-#include "client/fs/cluster_data.h"
-#include "client/fs/cluster_generation.h"
-#include "client/fs/fs_info.h"
-#include "client/host/mount_identity.h"
-#include "client/host/mount_source.h"
-#include "client/host/mount_table.h"
-#include "client/host/token_file.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/cluster_generation.h"
+#include "client/assembly/fs_info.h"
+#include "client/local_state/mount_identity.h"
+#include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
+#include "client/local_state/token_file.h"
+#include "client/meta/mds/mds_client.h"
+#include "client/meta/mds/mds_session.h"
 #include "common/base/format.h"
 #include "store/codec/codec_store.h"
 #include "tools/backup/dump.h"
@@ -92,8 +92,8 @@ Result<OpenedCluster> OpenCluster(const std::string& name, const ClusterAccess& 
   if (cluster.encrypted() && !access.secret.given()) {
     // Listing objects and reading their sizes needs no key.
     cluster.opened.store =
-        object::MakeCodecStore(std::move(cluster.opened.store),
-                               {.compression = description.compress, .encrypted = true, .key = std::nullopt});
+        store::MakeCodecStore(std::move(cluster.opened.store),
+                              {.compression = description.compress, .encrypted = true, .key = std::nullopt});
   } else {
     if (cluster.encrypted()) {
       ASSIGN_OR_RETURN(description.wrapped_key, FetchWrappedKey(source, access, options.client.token));

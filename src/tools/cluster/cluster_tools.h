@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-#include "client/fs/data_stack.h"
+#include "client/assembly/data_stack.h"
 #include "common/base/status.h"
 #include "common/net/tls.h"
 #include "tools/backup/import.h"

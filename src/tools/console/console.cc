@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "client/cluster/snapshot/snapshots.h"
+#include "client/features/snapshots/snapshots.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"

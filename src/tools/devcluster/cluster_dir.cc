@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <random>
 
-#include "client/host/token_file.h"
+#include "client/local_state/token_file.h"
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/private_path.h"

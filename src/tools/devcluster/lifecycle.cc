@@ -8,9 +8,9 @@
 #include <cerrno>
 #include <set>
 
-#include "client/cluster/mds/mds_client.h"
-#include "client/host/mount_identity.h"
-#include "client/host/mount_table.h"
+#include "client/local_state/mount_identity.h"
+#include "client/local_state/mount_table.h"
+#include "client/meta/mds/mds_client.h"
 #include "common/base/clock.h"
 #include "common/base/daemon.h"
 #include "common/base/disk.h"

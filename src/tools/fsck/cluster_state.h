@@ -13,8 +13,8 @@
 #include <unordered_set>
 #include <vector>
 
-#include "client/cluster/snapshot/consistent_cut.h"
-#include "client/cluster/snapshot/snapshot_reader.h"
+#include "client/features/snapshots/consistent_cut.h"
+#include "client/features/snapshots/snapshot_reader.h"
 #include "common/base/ids.h"
 #include "common/base/status.h"
 #include "meta/kv/store.h"

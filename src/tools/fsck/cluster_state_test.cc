@@ -110,7 +110,7 @@ class ClusterStateTest : public testing::Test {
     return store;
   }
   std::string Errors(const kv::View& view) {
-    auto objects = object::MakeMemoryObjectStore();
+    auto objects = store::MakeMemoryObjectStore();
     Checker checker(view, *objects, Checker::Depth::kSizes);
     EXPECT_TRUE(checker.Run().ok());
     std::string text;
@@ -226,7 +226,7 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
                  })
           .ok());
   const auto store = MergePartitions(all);
-  auto objects = object::MakeMemoryObjectStore();
+  auto objects = store::MakeMemoryObjectStore();
   for (const bool named : {true, false}) {
     Checker checker(*store, *objects, Checker::Depth::kSizes, nullptr, [&](const auto&) {
       return Result<std::unordered_set<uint64_t>>(named ? std::unordered_set<uint64_t>{9}
@@ -237,7 +237,7 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
     EXPECT_EQ(checker.Report().counts.contains("missing-object"), named);
   }
   // The name of an object includes the file system id.
-  const object::ObjectName name{
+  const store::ObjectName name{
       .object_id = ObjectId(9), .block = 0, .compaction = 0, .fs = fs_.fs, .inode = file->id};
   ASSERT_TRUE(objects->Put(name, {BufferSlice::CopyOf("0123456789")}));
   Checker checker(*store, *objects, Checker::Depth::kSizes);

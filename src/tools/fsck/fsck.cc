@@ -5,8 +5,8 @@
 #include <memory>
 #include <utility>
 
-#include "client/fs/bucket/buckets.h"
-#include "meta/copyset/copyset.h"
+#include "client/features/buckets/buckets.h"
+#include "meta/copyset/standalone_store.h"
 #include "meta/model/txn.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/fsck/fsck_checker.h"
@@ -43,7 +43,7 @@ Status Apply(const Commit& commit, const Checker& checker) {
 
 // Runs passes until one finds nothing to repair. `view` must reflect the batches passed to `commit`. With
 // `keep_objects`, unreferenced objects are not deleted.
-Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& objects, fs::Buckets& buckets,
+Status Repair(const kv::View& view, const Commit& commit, store::ObjectStore& objects, fs::Buckets& buckets,
               const FsckOptions& options, bool keep_objects, bool is_cluster, FsckReport* report) {
   uint64_t damaged = 0;  // Found by reading the objects, which only the first pass does.
   for (int pass = 1; pass < kMaxPasses; ++pass) {
@@ -66,7 +66,7 @@ Status Repair(const kv::View& view, const Commit& commit, object::ObjectStore& o
     RETURN_IF_ERROR(Apply(commit, checker));
     report->repaired += checker.repairs().size();
     if (!delete_leaked) continue;
-    std::vector<object::ObjectName> leaked;
+    std::vector<store::ObjectName> leaked;
     for (const auto& object : checker.leaked()) leaked.push_back(object.name);
     RETURN_IF_ERROR(objects.DeleteMany(leaked));
     report->repaired += leaked.size();
@@ -93,7 +93,7 @@ Status OmitUnrepairableRecords(kv::KVStore& copy) {
 }
 
 Result<FsckReport> RepairCluster(RepairLock& lock, const ClusterState::Copy& copy,
-                                 object::ObjectStore& objects, fs::Buckets& buckets,
+                                 store::ObjectStore& objects, fs::Buckets& buckets,
                                  const FsckOptions& options) {
   RETURN_IF_ERROR(OmitUnrepairableRecords(*copy.store));
   meta::VersionKeeper versions;
@@ -108,10 +108,10 @@ Result<FsckReport> RepairCluster(RepairLock& lock, const ClusterState::Copy& cop
   return report;
 }
 
-Result<uint64_t> HighestObjectId(object::ObjectStore& objects) {
+Result<uint64_t> HighestObjectId(store::ObjectStore& objects) {
   uint64_t highest = 0;
-  RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const object::ObjectName& name) {
-    if (!object::IsBackupObject(name)) highest = std::max(highest, name.object_id.value);
+  RETURN_IF_ERROR(objects.List(ObjectId(0), [&](const store::ObjectName& name) {
+    if (!store::IsBackupObject(name)) highest = std::max(highest, name.object_id.value);
     return true;
   }));
   return highest;
@@ -198,10 +198,10 @@ FsckReport Checker::Report() const {
 }
 
 Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& options,
-                        object::ObjectStore* objects) {
+                        store::ObjectStore* objects) {
   fs::DirLockHolder user{.command = "fsck"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.repair));
-  std::unique_ptr<object::ObjectStore> own;
+  std::unique_ptr<store::ObjectStore> own;
   if (objects == nullptr) {
     ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.repair, options.secret));
     objects = own.get();
@@ -257,7 +257,7 @@ Result<FsckReport> Fsck(Disk& disk, const std::string& path, const FsckOptions& 
   return report;
 }
 
-Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
+Result<FsckReport> FsckCluster(ClusterState& state, store::ObjectStore& objects, const FsckOptions& options,
                                const std::function<Status()>& check_uploaded, const fs::StoreUrl& url) {
   fs::Buckets buckets(Disk::Posix(), url, {});
   std::unique_ptr<RepairLock> lock;

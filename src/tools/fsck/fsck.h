@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "client/fs/data_stack.h"
+#include "client/assembly/data_stack.h"
 #include "common/base/disk.h"
 #include "common/base/status.h"
 #include "store/object_store.h"
@@ -60,13 +60,13 @@ struct FsckReport : FsckTotals {
 // Findings are not errors of the call. It fails only if the check cannot run (kNotFound, kBusy, kIo), or with
 // kCorrupt if the checkpoint or the journal is corrupt. A repair truncates a corrupt journal instead.
 Result<FsckReport> Fsck(Disk& disk, const std::string& dir, const FsckOptions& options,
-                        object::ObjectStore* objects = nullptr);
+                        store::ObjectStore* objects = nullptr);
 
 // Checks a cluster file system, which may be in use unless `options.repair` is set. Unreferenced objects are
 // left to gc. Returns the errors of ClusterState::ReadCopy and RepairLock.
 // `check_uploaded`, unless null, runs after the metadata is copied. It must fail if a write-back cache has
 // pending uploads. `url` is that of the data store, whose settings an imported bucket may share.
-Result<FsckReport> FsckCluster(ClusterState& state, object::ObjectStore& objects, const FsckOptions& options,
+Result<FsckReport> FsckCluster(ClusterState& state, store::ObjectStore& objects, const FsckOptions& options,
                                const std::function<Status()>& check_uploaded = nullptr,
                                const fs::StoreUrl& url = {});
 

@@ -64,7 +64,7 @@ class Checker {
     bool is_file() const { return S_ISREG(mode); }
   };
   struct ObjectFacts {
-    object::ObjectName name;
+    store::ObjectName name;
     uint64_t size = 0;
     uint32_t digest = 0;
     uint64_t uses = 0;                    // The extents that reference the object.
@@ -97,7 +97,7 @@ class Checker {
   using ReferencedNow =
       std::function<Result<std::unordered_set<uint64_t>>(const std::unordered_set<uint64_t>&)>;
 
-  Checker(const kv::View& view, object::ObjectStore& objects, Depth depth, Progress progress = nullptr,
+  Checker(const kv::View& view, store::ObjectStore& objects, Depth depth, Progress progress = nullptr,
           ReferencedNow referenced_now = nullptr)
       : view_(view),
         objects_(objects),
@@ -121,7 +121,7 @@ class Checker {
   bool has_super() const { return super_.has_value(); }
   // Maps each key to its new value, or to nullopt if it must be deleted.
   const std::map<std::string, std::optional<std::string>>& repairs() const { return repairs_; }
-  const std::vector<object::ObjectDetails>& leaked() const { return leaked_; }
+  const std::vector<store::ObjectDetails>& leaked() const { return leaked_; }
   // The errors other than missing or damaged objects. If there are any, leaked() cannot be trusted.
   uint64_t metadata_errors() const {
     uint64_t n = report_.errors;
@@ -196,7 +196,7 @@ class Checker {
   std::string PathOf(InodeId id) const;
 
   const kv::View& view_;
-  object::ObjectStore& objects_;
+  store::ObjectStore& objects_;
   const Depth depth_;
   const Progress progress_;
   const ReferencedNow referenced_now_;
@@ -233,7 +233,7 @@ class Checker {
   std::optional<InodeId> lost_and_found_;
   FsckReport report_;  // Without the totals that Report computes.
   std::map<std::string, std::optional<std::string>> repairs_;
-  std::vector<object::ObjectDetails> leaked_;
+  std::vector<store::ObjectDetails> leaked_;
   uint64_t deep_errors_ = 0;
 };
 

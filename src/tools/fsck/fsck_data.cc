@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/fs/bucket/foreign_check.h"
+#include "client/features/buckets/foreign_check.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
 #include "meta/model/snapshots.h"
@@ -36,7 +36,7 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   if (object.retained && !object.needed()) {
     AddRepairable("snapshot-pins", "object id {} is retained, but no snapshot has it", object_id);
     Drop(meta::RetainedKey(fs_, object.partition, object_id));
-    const object::ObjectName& name = object.name;
+    const store::ObjectName& name = object.name;
     Set(meta::FreeKey(fs_, object.partition, object_id),
         meta::EncodeFreeObject({object_id, name.block, name.compaction, name.inode, name.location}));
   }
@@ -235,8 +235,8 @@ std::string Checker::DescribeInode(const std::vector<InodeId>& ids) const {
 
 Status Checker::CheckObjects() {
   uint64_t listed = 0;
-  RETURN_IF_ERROR(objects_.ListDetails(ObjectId(0), [&](const object::ObjectDetails& object) {
-    if (object::IsBackupObject(object.name)) return true;
+  RETURN_IF_ERROR(objects_.ListDetails(ObjectId(0), [&](const store::ObjectDetails& object) {
+    if (store::IsBackupObject(object.name)) return true;
     if (progress_) progress_(++listed, 0);
     auto found = object_facts_.find(object.name.object_id.value);
     if (found != object_facts_.end() && (found->second.needed() || found->second.freed) &&
@@ -248,7 +248,7 @@ Status Checker::CheckObjects() {
     }
     return true;
   }));
-  for (object::ObjectDetails& object : leaked_) {
+  for (store::ObjectDetails& object : leaked_) {
     if (!object.size) object.size = objects_.Size(object.name).value_or(0);
     report_.leaked_bytes += *object.size;
   }

@@ -202,8 +202,8 @@ void Checker::CountObjectUse(const meta::ChunkRecord& record, PartitionId partit
     return;
   }
   ObjectFacts& facts = object_facts_[record.object_id.value];
-  const object::ObjectName name{record.object_id, record.block,        record.compaction,
-                                object_fs_,       record.object_inode, record.location};
+  const store::ObjectName name{record.object_id, record.block,        record.compaction,
+                               object_fs_,       record.object_inode, record.location};
   if (facts.uses == 0) {
     facts.name = name;
     facts.size = record.object_size;

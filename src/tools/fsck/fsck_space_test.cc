@@ -2,7 +2,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "meta/model/volume_space.h"
 #include "test/support/memory_device.h"
 #include "test/support/sim_disk.h"
@@ -33,7 +33,7 @@ class FsckSpaceTest : public testing::Test {
       records_.push_back((*fs)->meta().GetChunkRecords(inode, 0, 1)->front());
     }
     volume_ =
-        std::make_shared<object::Volume>(device_.Open(), "volume:/device", (*fs)->dir()->description().uuid);
+        std::make_shared<store::Volume>(device_.Open(), "volume:/device", (*fs)->dir()->description().uuid);
     ASSERT_TRUE((*fs)->Shutdown().ok());
   }
 
@@ -51,7 +51,7 @@ class FsckSpaceTest : public testing::Test {
     });
   }
   FsckReport Check(const FsckOptions& options = {}) {
-    object::VolumeStore store(volume_);
+    store::VolumeStore store(volume_);
     return Fsck(disk_, "/fs", options, &store).value();
   }
   // After the repair, everything but the two objects must be in the pool.
@@ -68,7 +68,7 @@ class FsckSpaceTest : public testing::Test {
 
   test::SimDisk disk_;
   test::MemoryDisk device_{kMinVolumeBytes};
-  std::shared_ptr<object::Volume> volume_;
+  std::shared_ptr<store::Volume> volume_;
   const meta::FsContext context_;
   std::vector<meta::ChunkRecord> records_;
 };

@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <functional>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/names.h"
 #include "test/support/fault_object_store.h"
@@ -477,15 +477,15 @@ TEST_F(FsckTest, OnlyDeepCheckFindsDamageInsideObject) {
 }
 TEST_F(FsckTest, LeakedObjectIsNoErrorAndRepairDeletesIt) {
   const meta::ChunkRecord r = LargeRecord();
-  auto objects = object::MakeDirectoryStore(disk_, "/fs/objects");
-  const object::ObjectName name{ObjectId(r.object_id.value + 100), 0, 0, kFs, large_};
+  auto objects = store::MakeDirectoryStore(disk_, "/fs/objects");
+  const store::ObjectName name{ObjectId(r.object_id.value + 100), 0, 0, kFs, large_};
   ASSERT_TRUE(objects->Put(name, {BufferSlice::CopyOf("leak")}));
   FsckReport report = Check();
   EXPECT_EQ(report.errors, 0u) << Text(report);
   EXPECT_EQ(report.leaked, 1u);
   report = Check({.repair = true});
   EXPECT_EQ(report.repaired, 1u);
-  auto gone = object::MakeDirectoryStore(disk_, "/fs/objects")
+  auto gone = store::MakeDirectoryStore(disk_, "/fs/objects")
                   ->Size(name);  // `objects` may have cached the open file.
   ASSERT_FALSE(gone);
   EXPECT_EQ(gone.error().code(), Code::kNotFound);
@@ -529,7 +529,7 @@ TEST_F(FsckTest, ObjectsOfTruncatedJournalSurviveLaterMounts) {
   const auto before = objects();
   ASSERT_EQ(before, 4);
   DamageJournal();
-  const auto store = object::MakeDirectoryStore(disk_, "/fs/objects");
+  const auto store = store::MakeDirectoryStore(disk_, "/fs/objects");
   test::FaultObjectStore unreadable(*store, 1, {.read_fails = 1});
   EXPECT_FALSE(Fsck(disk_, "/fs", {.repair = true, .deep = true}, &unreadable)) << "the repair should abort";
   EXPECT_GT(Check({}).leaked, 0u);

@@ -1,6 +1,6 @@
 #include "tools/fsck/offline.h"
 
-#include "client/fs/objects.h"
+#include "client/assembly/objects.h"
 
 namespace curvefs::tools {
 
@@ -41,8 +41,8 @@ Status OfflineStore::Finish() {
   return journal_->TrimTo(saved);
 }
 
-Result<std::unique_ptr<object::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
-                                                                const fs::Secret& secret) {
+Result<std::unique_ptr<store::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
+                                                               const fs::Secret& secret) {
   ASSIGN_OR_RETURN(fs::OpenedObjects opened,
                    fs::OpenObjects(disk, dir, dir.description().url, {},
                                    write ? fs::ObjectsUse::kUse : fs::ObjectsUse::kRead));

@@ -5,8 +5,8 @@
 #include <memory>
 #include <string>
 
-#include "client/fs/data_stack.h"
-#include "client/host/fs_dir.h"
+#include "client/assembly/data_stack.h"
+#include "client/local_state/fs_dir.h"
 #include "common/base/disk.h"
 #include "meta/kv/journal.h"
 #include "meta/kv/store.h"
@@ -41,7 +41,7 @@ class OfflineStore {
 };
 
 // Opens the data store of `dir` with its codecs. With `write`, it fails unless `dir` owns the store.
-Result<std::unique_ptr<object::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
-                                                                const fs::Secret& secret);
+Result<std::unique_ptr<store::ObjectStore>> OpenOfflineObjects(Disk& disk, fs::FsDir& dir, bool write,
+                                                               const fs::Secret& secret);
 
 }  // namespace curvefs::tools

@@ -3,7 +3,7 @@
 #include <chrono>
 #include <utility>
 
-#include "client/cluster/cluster_calls.h"
+#include "client/meta/cluster_calls.h"
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "meta/model/keys.h"

@@ -25,9 +25,9 @@ Status WithAdvice(const Status& s) {
 // Returns the unreferenced objects that are old enough. One that compaction has written must also have the
 // age `compacted_older_than`.
 Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
-                                        object::ObjectStore& objects, const GcOptions& options,
+                                        store::ObjectStore& objects, const GcOptions& options,
                                         Duration compacted_older_than, GcReport* report) {
-  const auto min_age = [&](const object::ObjectDetails& object) {
+  const auto min_age = [&](const store::ObjectDetails& object) {
     return std::max(options.older_than, object.name.compaction > 0 ? compacted_older_than : Duration());
   };
   const bool needs_ages =
@@ -62,12 +62,12 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
 }
 
 // Adds `old` to the report, and deletes the objects if `options` says so.
-Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old, object::ObjectStore& objects,
+Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old, store::ObjectStore& objects,
                        const GcOptions& options, GcReport* report) {
   const Checker::ObjectCounts counts = checker.CountObjects();
   report->in_use = counts.in_use;
   report->waiting = counts.freed;
-  std::vector<object::ObjectName> remove;
+  std::vector<store::ObjectName> remove;
   for (const GcObject& object : old) {
     ++report->found;
     report->bytes += object.size;
@@ -75,7 +75,7 @@ Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old,
     if (report->objects.size() < GcReport::kMaxListed) report->objects.push_back(object);
   }
   if (!options.remove) return {};
-  const std::span<const object::ObjectName> all(remove);
+  const std::span<const store::ObjectName> all(remove);
   for (size_t at = 0; at < all.size(); at += kDeleteSlice) {
     const auto slice = all.subspan(at, std::min(kDeleteSlice, all.size() - at));
     RETURN_IF_ERROR(objects.DeleteMany(slice));
@@ -88,10 +88,10 @@ Status ReportAndDelete(const Checker& checker, const std::vector<GcObject>& old,
 }  // namespace
 
 Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, const GcOptions& options,
-                    object::ObjectStore* objects) {
+                    store::ObjectStore* objects) {
   fs::DirLockHolder user{.command = "gc"};
   ASSIGN_OR_RETURN(auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {}, user, !options.remove));
-  std::unique_ptr<object::ObjectStore> own;
+  std::unique_ptr<store::ObjectStore> own;
   if (objects == nullptr) {
     ASSIGN_OR_RETURN(own, OpenOfflineObjects(disk, *dir, options.remove, {}));
     objects = own.get();
@@ -115,7 +115,7 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
   return report;
 }
 
-Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
+Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, store::ObjectStore& objects,
                            const GcOptions& options) {
   ASSIGN_OR_RETURN(const ClusterState::Copy copy, state.ReadCopy());
   Checker checker(*copy.store, objects, Checker::Depth::kNames, options.progress);

@@ -27,7 +27,7 @@ struct GcOptions {
 };
 
 struct GcObject {
-  object::ObjectName name;
+  store::ObjectName name;
   uint64_t size = 0;  // In bytes. 0 if unknown.
   Duration age = Duration();
 };
@@ -46,13 +46,13 @@ struct GcReport {
 // data store. Returns kCorrupt if the metadata has errors, and kNotSupported if `older_than` is set but the
 // store cannot report ages.
 Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& dir, const GcOptions& options,
-                    object::ObjectStore* objects = nullptr);
+                    store::ObjectStore* objects = nullptr);
 
 // Like Gc, for a cluster file system, which may be in use. An object counts as garbage only if it is
 // unreferenced both before and after the store is listed. One that compaction has written must also be
 // older than kMaxCommitDelay. Also returns the errors of
 // ClusterState::ReadCopy.
-Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, object::ObjectStore& objects,
+Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, store::ObjectStore& objects,
                            const GcOptions& options);
 
 }  // namespace curvefs::tools

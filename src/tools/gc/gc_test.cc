@@ -6,8 +6,8 @@
 #include <memory>
 #include <string>
 
-#include "client/fs/file_system.h"
-#include "client/host/fs_dir.h"
+#include "client/assembly/file_system.h"
+#include "client/local_state/fs_dir.h"
 #include "meta/model/keys.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_object_store.h"
@@ -35,7 +35,7 @@ class GcTest : public testing::Test {
       ASSERT_TRUE((*fs)->vfs().Fsync(file_, 0, false).ok());
     }
     ASSERT_TRUE((*fs)->Shutdown().ok());
-    store_->SetWrittenAt([now = clock_.Wall().ns](const object::ObjectName& name) {
+    store_->SetWrittenAt([now = clock_.Wall().ns](const store::ObjectName& name) {
       // The object without an id is the probe that reads the store's clock.
       const int64_t age_s = !name.object_id ? 0 : name.object_id == ObjectId(90'000) ? 60 : 7200;
       return Timestamp{now - age_s * 1'000'000'000};
@@ -46,36 +46,34 @@ class GcTest : public testing::Test {
           store_->Put({ObjectId(object_id), 0, 0, FsId(1), InodeId(9)}, {BufferSlice::CopyOf("stray")}));
   }
   // Forwards to a store that outlives the file system.
-  class Shared final : public object::ObjectStore {
+  class Shared final : public store::ObjectStore {
    public:
-    explicit Shared(object::ObjectStore& base) : base_(base) {}
-    Result<uint32_t> Put(const object::ObjectName& n, const BufferList& d) override {
-      return base_.Put(n, d);
-    }
-    Status Sync(std::span<const object::ObjectName> names) override { return base_.Sync(names); }
-    Status Read(const object::ObjectName& n, uint32_t d, uint64_t o, char* out, size_t s) override {
+    explicit Shared(store::ObjectStore& base) : base_(base) {}
+    Result<uint32_t> Put(const store::ObjectName& n, const BufferList& d) override { return base_.Put(n, d); }
+    Status Sync(std::span<const store::ObjectName> names) override { return base_.Sync(names); }
+    Status Read(const store::ObjectName& n, uint32_t d, uint64_t o, char* out, size_t s) override {
       return base_.Read(n, d, o, out, s);
     }
-    Status Delete(const object::ObjectName& n) override { return base_.Delete(n); }
-    Result<object::ObjectStat> Stat(const object::ObjectName& n) override { return base_.Stat(n); }
-    Status ListDetails(ObjectId from, const object::ObjectVisitor& visit, uint64_t* foreign) override {
+    Status Delete(const store::ObjectName& n) override { return base_.Delete(n); }
+    Result<store::ObjectStat> Stat(const store::ObjectName& n) override { return base_.Stat(n); }
+    Status ListDetails(ObjectId from, const store::ObjectVisitor& visit, uint64_t* foreign) override {
       return base_.ListDetails(from, visit, foreign);
     }
     Result<DiskSpace> Space() override { return base_.Space(); }
 
    private:
-    object::ObjectStore& base_;
+    store::ObjectStore& base_;
   };
   uint64_t Count() {
     uint64_t n = 0;
-    EXPECT_TRUE(store_->List(ObjectId(0), [&](const object::ObjectName&) { return ++n; }, nullptr).ok());
+    EXPECT_TRUE(store_->List(ObjectId(0), [&](const store::ObjectName&) { return ++n; }, nullptr).ok());
     return n;
   }
   Result<GcReport> Run(GcOptions options) { return Gc(disk_, clock_, "/fs", options, store_.get()); }
 
   test::SimDisk disk_;
   ManualLoop clock_;
-  std::unique_ptr<object::ObjectStore> memory_ = object::MakeMemoryObjectStore();
+  std::unique_ptr<store::ObjectStore> memory_ = store::MakeMemoryObjectStore();
   std::unique_ptr<test::FaultObjectStore> store_ = std::make_unique<test::FaultObjectStore>(*memory_, 1);
   InodeId file_;
 };
@@ -145,9 +143,9 @@ TEST_F(GcTest, DeletesNothingWhenMetadataIsDamaged) {
 }
 
 TEST_F(GcTest, MissingObjectDoesNotBlockDeletion) {
-  object::ObjectName first;
+  store::ObjectName first;
   ASSERT_TRUE(
-      store_->List(ObjectId(0), [&](const object::ObjectName& n) { return first = n, false; }, nullptr).ok());
+      store_->List(ObjectId(0), [&](const store::ObjectName& n) { return first = n, false; }, nullptr).ok());
   ASSERT_TRUE(store_->Delete(first).ok());
   auto report = Run({.remove = true});
   ASSERT_TRUE(report) << report.error().ToString();

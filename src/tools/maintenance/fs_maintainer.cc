@@ -6,12 +6,12 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/cluster/snapshot/cluster_snapshots.h"
-#include "client/fs/cluster_data.h"
-#include "client/fs/cluster_generation.h"
-#include "client/fs/data_stack.h"
-#include "client/fs/volume_space.h"
-#include "client/tree/backup.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/cluster_generation.h"
+#include "client/assembly/data_stack.h"
+#include "client/features/backup/backup.h"
+#include "client/features/snapshots/cluster_snapshots.h"
+#include "client/features/volumes/volume_space.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "meta/proto/maintenance_session.h"

@@ -159,12 +159,12 @@ void Service::RunCoordinator() {
 }
 
 fs::ObjectsOptions Service::StoreOptions(Entry& entry) {
-  const auto from_mds = [this, &entry]() -> Result<object::s3::Credentials> {
+  const auto from_mds = [this, &entry]() -> Result<store::cloud::Credentials> {
     const MutexLock lock(mu_);
     if (!entry.s3_keys)
       return Fail(Code::kNotFound, "The MDS provides none either; see 'curvefs help fs keys'");
-    return object::s3::Credentials{entry.s3_keys->access_key(), entry.s3_keys->secret_key(),
-                                   entry.s3_keys->session_token()};
+    return store::cloud::Credentials{entry.s3_keys->access_key(), entry.s3_keys->secret_key(),
+                                     entry.s3_keys->session_token()};
   };
   return {.s3_ca = options_.s3_ca, .fallback_credentials = from_mds};
 }

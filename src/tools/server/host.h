@@ -5,7 +5,7 @@
 #include <map>
 #include <string>
 
-#include "client/cluster/mds/invitation.h"
+#include "client/meta/mds/invitation.h"
 #include "common/base/daemon.h"
 #include "common/base/status.h"
 #include "meta/proto/membership.pb.h"

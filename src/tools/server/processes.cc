@@ -6,8 +6,8 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "client/cluster/mds/mds_client.h"
-#include "client/cluster/rpc/admin_client.h"
+#include "client/meta/mds/mds_client.h"
+#include "client/meta/net/admin_client.h"
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/config/values.h"

@@ -246,7 +246,7 @@ def protocol_lines(box):
             yield from members(name, message.nested_type, message.enum_type)
 
     box.run("protoc", "-I", ROOT / "src", "--descriptor_set_out", box / "descriptors", *(ROOT / "src/meta/proto").glob("*.proto"))
-    lines = [*_cxx_enum("src/meta/proto/meta_methods.h", "MetaCall"), *_cxx_enum("src/client/cluster/rpc/admin_client.h", "AdminCall"),
+    lines = [*_cxx_enum("src/meta/proto/meta_methods.h", "MetaCall"), *_cxx_enum("src/client/meta/net/admin_client.h", "AdminCall"),
              *_cxx_enum("src/common/base/status.h", "Code")]
     for file in FileDescriptorSet.FromString((box / "descriptors").read_bytes()).file:
         lines += members(file.package, file.message_type, file.enum_type)

@@ -72,7 +72,7 @@ class FsckTest : public testing::Test {
     options.find = [routes = options.routes] { return routes; };
     return std::make_unique<tools::ClusterState>(std::move(options));
   }
-  std::unique_ptr<object::ObjectStore> Store() { return object::MakeDirectoryStore(Disk::Posix(), objects); }
+  std::unique_ptr<store::ObjectStore> Store() { return store::MakeDirectoryStore(Disk::Posix(), objects); }
   tools::FsckReport Check() { return tools::FsckCluster(*Connect(), *Store(), {}).value(); }
   Status Repair() {
     const auto report = tools::FsckCluster(*Connect(), *Store(), {.repair = true});
@@ -162,7 +162,7 @@ TEST_F(FsckTest, RepairsAcrossPartitions) {
   options.routes.partitions = {{.id = PartitionId(0), .copyset = 1}, {.id = kFar, .copyset = 2}};
   options.routes.copysets[1] = options.routes.copysets[2] = cluster->servers().addresses();
   tools::ClusterState state(options);
-  auto store = object::MakeMemoryObjectStore();
+  auto store = store::MakeMemoryObjectStore();
   for (const uint64_t errors : {1, 0}) {
     const auto report = tools::FsckCluster(state, *store, {.repair = true});
     ASSERT_TRUE(report) << report.error().ToString();

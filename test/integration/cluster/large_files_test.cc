@@ -45,7 +45,7 @@ TEST_F(LargeFiles, ReadsAndCompactsChunkWithMoreInlineDataThanOneFrame) {
   ASSERT_EQ(records->size(), kRecords);
   for (uint64_t i = 0; i < kRecords; ++i) EXPECT_EQ((*records)[i].offset, i * kLen);
 
-  const auto objects = object::MakeMemoryObjectStore();
+  const auto objects = store::MakeMemoryObjectStore();
   vfs::VfsImpl vfs(*meta, *objects, {}, {}, Clock::System());
   const Status compacted = vfs.admin().Compact(file, nullptr);
   ASSERT_TRUE(compacted.ok()) << compacted.ToString();
@@ -64,7 +64,7 @@ TEST_F(LargeFiles, ListsDescribesAndTruncatesManyExtents) {
   const InodeId file = Make(*meta, "long", kRecords, 1, kBlockSize);
   EXPECT_EQ(meta->GetChunkRecords(file, 0, kMaxFileSize).value().size(), kRecords);
 
-  const auto objects = object::MakeMemoryObjectStore();
+  const auto objects = store::MakeMemoryObjectStore();
   vfs::VfsImpl vfs(*meta, *objects, {.compact_existing_data = false}, {}, Clock::System());
   const std::string described = vfs.GetXattr(file, "curvefs.inode").value();
   EXPECT_LE(described.size(), kMaxXattrValue);

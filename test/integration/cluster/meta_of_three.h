@@ -1,7 +1,7 @@
 // A metadata client for a file system on three in-process metaservers.
 #pragma once
 
-#include "client/cluster/cluster_meta.h"
+#include "client/meta/cluster_meta.h"
 #include "server/metaserver/process/servers_fixture_test.h"
 
 namespace curvefs::client {

@@ -1,7 +1,7 @@
 // Tests of the transactions that name a reserved inode, which lasts only as long as the client's session.
 #include <gtest/gtest.h>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "test/integration/cluster/meta_of_three.h"
 
 namespace curvefs::client {

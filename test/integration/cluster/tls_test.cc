@@ -6,7 +6,7 @@
 #include <fstream>
 #include <thread>
 
-#include "client/cluster/rpc/admin_client.h"
+#include "client/meta/net/admin_client.h"
 #include "common/base/clock.h"
 #include "meta/proto/copyset.pb.h"
 #include "test/integration/cluster/servers.h"

@@ -11,7 +11,7 @@
 #include "common/base/format.h"
 #include "common/base/hash.h"
 #include "common/base/printable.h"
-#include "store/s3/transport.h"
+#include "store/cloud/transport.h"
 #include "store/volume/block_device.h"
 #include "test/sim/os/internal.h"
 
@@ -19,7 +19,7 @@ namespace curvefs::sim {
 namespace {
 
 using namespace std::chrono_literals;
-using object::s3::Exchange;
+using store::cloud::Exchange;
 
 bool StoreIsReachable() {
   const os::Machine &client = os::CurrentProcess().machine, &store = DataStore::Get().machine;
@@ -188,7 +188,7 @@ Exchange::Outcome SendToBucket(Exchange& e) {
                                                         : Exchange::Outcome::kTooLong;
 }
 
-class SimulatedDevice final : public object::BlockDevice {
+class SimulatedDevice final : public store::BlockDevice {
  public:
   Result<uint64_t> Size() override { return uint64_t{1} << 30; }
 
@@ -214,7 +214,7 @@ class SimulatedDevice final : public object::BlockDevice {
                              const std::function<void(uint64_t)>& apply) {
     const os::IgnoreRaces ignore;
     os::Sleep(StoreDelay());
-    if (Clock::System().Steady() > start_by) return object::WriteLeaseExpired();
+    if (Clock::System().Steady() > start_by) return store::WriteLeaseExpired();
     if (!StoreIsReachable()) return {Code::kUnavailable, "the volume is unreachable"};
     const bool fails = os::Chance(DataStore::Get().failure_rate);
     for (uint64_t at = 0; at < range.length; at += kVolumeBlockBytes) {
@@ -247,13 +247,13 @@ std::optional<std::string> FindObject(const std::string& key) {
 
 SIM_REPLACE_SYMBOL(
     "_ZN7curvefs6object15OpenBlockDeviceERKNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEEb",
-    Result<std::unique_ptr<object::BlockDevice>>, open_device, const std::string&, bool) {
+    Result<std::unique_ptr<store::BlockDevice>>, open_device, const std::string&, bool) {
   return std::make_unique<SimulatedDevice>();
 }
 
 }  // namespace curvefs::sim
 
-namespace curvefs::object::s3 {
+namespace curvefs::store::cloud {
 
 class Transport::Driver {
  public:
@@ -316,4 +316,4 @@ std::string Exchange::Header(std::string_view name) const {
   return found == reply_headers.end() ? "" : found->second;
 }
 
-}  // namespace curvefs::object::s3
+}  // namespace curvefs::store::cloud

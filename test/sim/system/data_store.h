@@ -1,4 +1,4 @@
-// The simulated S3 bucket and block volume. They replace s3::Transport and OpenBlockDevice.
+// The simulated S3 bucket and block volume. They replace cloud::Transport and OpenBlockDevice.
 #pragma once
 
 #include <optional>

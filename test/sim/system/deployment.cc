@@ -2,7 +2,7 @@
 
 #include <absl/strings/str_split.h>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "common/base/format.h"
 #include "common/config/command_line.h"
 #include "test/sim/system/grpc.h"
@@ -85,7 +85,7 @@ void CreateFileSystem(Deployment& deployment) {
 Deployment::Deployment() {
   if (scenario().store() == Scenario::kS3) store = {.data = "s3://bucket/fs", .s3_endpoint = "http://store"};
   if (scenario().store() == Scenario::kVolume) store.data = "nbd://store";
-  codecs.compress = static_cast<object::Compression>(scenario().ChooseKind("compression", {0, 0, 1, 2}));
+  codecs.compress = static_cast<store::Compression>(scenario().ChooseKind("compression", {0, 0, 1, 2}));
   codecs.secret.passphrase = access.secret.passphrase = scenario().passphrase();
   StartEmptyEtcd();
   if (scenario().standalone()) return;

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "test/sim/system/scenario.h"
 
 namespace curvefs::sim {

@@ -3,7 +3,7 @@
 #include <absl/strings/str_split.h>
 #include <sys/mman.h>
 
-#include "client/cluster/request_context.h"
+#include "client/meta/request_context.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"

@@ -4,7 +4,7 @@
 
 #include <fcntl.h>
 
-#include "client/fs/file_system.h"
+#include "client/assembly/file_system.h"
 #include "test/sim/system/deployment.h"
 #include "test/sim/system/kernel.h"
 

@@ -6,7 +6,7 @@
 
 #include "common/net/grpc/credentials.h"
 #include "meta/proto/etcd.pb.h"
-#include "server/mds/etcd/etcd_channels.h"
+#include "server/mds/etcd/grpc_channels.h"
 
 namespace curvefs::mds {
 namespace {
@@ -17,7 +17,7 @@ constexpr int kMaxMessage = 64 << 20;  // Bytes in a reply. The state is read in
 // Calls etcd. Everything but a transaction is idempotent, and is retried on one endpoint after another until
 // `end`. `last` is the error of the previous attempt.
 template <typename Response, typename Request>
-void CallEtcd(std::shared_ptr<EtcdChannels> channels, const std::string& method, const Request& request,
+void CallEtcd(std::shared_ptr<GrpcChannels> channels, const std::string& method, const Request& request,
               SteadyTime end, Coordinator::Done<Response> done, const Status& last) {
   constexpr bool kIdempotent = !std::is_same_v<Request, etcdserverpb::TxnRequest>;
   const Duration left = end - channels->loop().clock().Steady();
@@ -36,7 +36,7 @@ void CallEtcd(std::shared_ptr<EtcdChannels> channels, const std::string& method,
 
 class EtcdCoordinator final : public Coordinator {
  public:
-  explicit EtcdCoordinator(std::shared_ptr<EtcdChannels> channels) : channels_(std::move(channels)) {}
+  explicit EtcdCoordinator(std::shared_ptr<GrpcChannels> channels) : channels_(std::move(channels)) {}
   ~EtcdCoordinator() override { channels_->Close(); }
 
   void List(const KeyRange& range, size_t count, Revision at, Duration timeout, Done<Listing> done) override {
@@ -129,7 +129,7 @@ class EtcdCoordinator final : public Coordinator {
     CallEtcd<Response>(channels_, method, request, channels_->loop().clock().Steady() + timeout, finished,
                        {Code::kUnavailable, "etcd: the request timed out"});
   }
-  const std::shared_ptr<EtcdChannels> channels_;
+  const std::shared_ptr<GrpcChannels> channels_;
 };
 
 }  // namespace
@@ -153,7 +153,7 @@ Result<std::unique_ptr<Coordinator>> ConnectEtcd(Loop& loop, EtcdOptions options
   for (const std::string& endpoint : options.endpoints)
     channels.push_back(grpc::CreateCustomChannel(endpoint, credentials, arguments));
   return std::make_unique<EtcdCoordinator>(
-      std::make_shared<EtcdChannels>(loop, options.attempt, std::move(channels)));
+      std::make_shared<GrpcChannels>(loop, options.attempt, std::move(channels)));
 }
 
 }  // namespace curvefs::mds

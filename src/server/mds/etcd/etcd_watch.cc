@@ -3,7 +3,7 @@
 
 #include "common/base/format.h"
 #include "meta/proto/etcd.pb.h"
-#include "server/mds/etcd/etcd_channels.h"
+#include "server/mds/etcd/grpc_channels.h"
 
 namespace curvefs::mds {
 namespace {
@@ -14,7 +14,7 @@ class WatchStream;
 
 class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWatch> {
  public:
-  EtcdWatch(std::shared_ptr<EtcdChannels> channels, KeyRange range, Revision from, Coordinator::Events events)
+  EtcdWatch(std::shared_ptr<GrpcChannels> channels, KeyRange range, Revision from, Coordinator::Events events)
       : channels_(std::move(channels)), range_(std::move(range)), next_(from), events_(std::move(events)) {}
 
   void Open();
@@ -55,7 +55,7 @@ class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWa
  private:
   void Cancel();
 
-  const std::shared_ptr<EtcdChannels> channels_;
+  const std::shared_ptr<GrpcChannels> channels_;
   const KeyRange range_;
   Revision next_;
   const Coordinator::Events events_;
@@ -67,7 +67,7 @@ class EtcdWatch final : public Watch, public std::enable_shared_from_this<EtcdWa
 class WatchStream final
     : public grpc::ClientBidiReactor<etcdserverpb::WatchRequest, etcdserverpb::WatchResponse> {
  public:
-  WatchStream(std::shared_ptr<EtcdChannels> channels, std::weak_ptr<EtcdWatch> watch, uint64_t number)
+  WatchStream(std::shared_ptr<GrpcChannels> channels, std::weak_ptr<EtcdWatch> watch, uint64_t number)
       : channels_(std::move(channels)),
         watch_(std::move(watch)),
         number_(number),
@@ -110,7 +110,7 @@ class WatchStream final
   }
 
  private:
-  const std::shared_ptr<EtcdChannels> channels_;
+  const std::shared_ptr<GrpcChannels> channels_;
   const std::weak_ptr<EtcdWatch> watch_;
   const uint64_t number_;
   const size_t endpoint_;
@@ -149,7 +149,7 @@ class WatchHandle final : public Watch {
 
 }  // namespace
 
-std::unique_ptr<Watch> WatchEtcd(std::shared_ptr<EtcdChannels> channels, const KeyRange& range, Revision from,
+std::unique_ptr<Watch> WatchEtcd(std::shared_ptr<GrpcChannels> channels, const KeyRange& range, Revision from,
                                  Coordinator::Events events) {
   auto watch = std::make_shared<EtcdWatch>(std::move(channels), range, from, std::move(events));
   watch->Open();

@@ -4,7 +4,7 @@
 
 #include "common/base/injected_bug.h"
 #include "meta/model/keys.h"
-#include "server/metaserver/sharing/usage_host.h"
+#include "server/metaserver/quotas/usage_host.h"
 
 namespace curvefs::metaserver {
 

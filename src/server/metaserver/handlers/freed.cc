@@ -14,7 +14,7 @@ Status ListFreed(const MetaTarget& target, const meta::Reader&, const proto::Lis
   RETURN_IF_ERROR(TouchSession(target, in.header()));
   ASSIGN_OR_RETURN(const auto names,
                    target.copyset->object_jobs().ListFreed(session, target.fs, kMaxListedFreed));
-  for (const object::ObjectName& name : names) {
+  for (const store::ObjectName& name : names) {
     proto::FreedObject* object = out->add_object();
     object->set_chunk_id(name.object_id.value);
     object->set_block(name.block);

@@ -1,4 +1,4 @@
-// Tests the leader's side of read leases. client/cluster/cache/lease_protocol_test.cc tests both sides
+// Tests the leader's side of read leases. client/meta/cache/lease_protocol_test.cc tests both sides
 // together.
 #include "server/metaserver/lease/lease_table.h"
 

@@ -14,7 +14,7 @@
 #include "common/base/disk.h"
 #include "common/base/mutex.h"
 #include "common/net/client.h"
-#include "server/metaserver/sharing/peer_copysets.h"
+#include "server/metaserver/quotas/peer_copysets.h"
 
 namespace curvefs::metaserver {
 

@@ -15,8 +15,8 @@ bool ObjectJobs::Claim(uint64_t session, FsId fs, Job job) {
 
 // Object ids are never reused, so it is harmless if two clients delete the same object. No object leaks,
 // because its record is removed only after the object.
-Result<std::vector<object::ObjectName>> ObjectJobs::ListFreed(uint64_t session, FsId fs, size_t max) {
-  std::vector<object::ObjectName> names;
+Result<std::vector<store::ObjectName>> ObjectJobs::ListFreed(uint64_t session, FsId fs, size_t max) {
+  std::vector<store::ObjectName> names;
   Status failure;
   RETURN_IF_ERROR(ForEachPartition(state_, [&](FsId owner, PartitionId partition) {
     if (owner == fs) failure = FindFreed(state_, fs, partition, &names, max);

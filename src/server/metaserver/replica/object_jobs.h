@@ -34,7 +34,7 @@ class ObjectJobs {
   bool Claim(uint64_t session, FsId fs, Job job);
   // Returns up to `max` freed objects for the session to delete, and claims kDelete if there are any. Returns
   // none if another session has that job.
-  Result<std::vector<object::ObjectName>> ListFreed(uint64_t session, FsId fs, size_t max);
+  Result<std::vector<store::ObjectName>> ListFreed(uint64_t session, FsId fs, size_t max);
   // Returns the owner of volume space in the partition that a client may reclaim now, or 0. That is
   // meta::kReleasedOwner, or a session that this leader has known to be over for the quarantine period.
   Result<uint64_t> FindReclaimableOwner(const meta::Reader& reader, PartitionId partition);

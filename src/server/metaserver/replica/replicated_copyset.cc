@@ -9,7 +9,7 @@
 #include "meta/model/keys.h"
 #include "meta/model/ops/create.h"
 #include "meta/model/transaction.h"
-#include "server/metaserver/sharing/usage_subscriber.h"
+#include "server/metaserver/quotas/usage_subscriber.h"
 
 namespace curvefs::metaserver {
 namespace {

@@ -26,6 +26,7 @@
 #include "meta/model/lock_guard.h"
 #include "meta/model/txn.h"
 #include "server/metaserver/delegation/delegation_guard.h"
+#include "server/metaserver/quotas/usage_exchange.h"
 #include "server/metaserver/replica/file_system_table.h"
 #include "server/metaserver/replica/proposal_queue.h"
 #include "server/metaserver/replica/read_lease_manager.h"
@@ -34,7 +35,6 @@
 #include "server/metaserver/replica/repair_lock_table.h"
 #include "server/metaserver/replica/request_mode.h"
 #include "server/metaserver/replica/trash_limiter.h"
-#include "server/metaserver/sharing/usage_exchange.h"
 
 namespace curvefs::metaserver {
 

@@ -1,0 +1,117 @@
+// SnapshotMeta adds the read-only directories /.snapshots and /.trash to a MetaClient, or presents one
+// snapshot as the whole file system.
+//
+// An inode of a snapshot needs an id that differs from that of the live inode. Each pair of a snapshot and a
+// partition therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
+#pragma once
+
+#include "client/features/snapshots/snapshot_reader.h"
+#include "client/features/trash/trash_view.h"
+#include "client/meta/meta_client.h"
+
+namespace curvefs::client {
+
+inline constexpr std::string_view kSnapshotsName = ".snapshots";  // In the root of a mount.
+
+class SnapshotMeta final : public MetaClient {
+ public:
+  // Both arguments must outlive this object.
+  SnapshotMeta(MetaClient& live, SnapshotClient& client)
+      : MetaClient(live.cluster()), live_(live), client_(client), reader_(client), root_(live.root()) {}
+
+  // The pairs that have a partition id, in the order of their ids.
+  using Part = std::pair<SnapshotId, PartitionId>;
+  // Continues the numbering of an earlier object, so that its inode ids remain valid. `on_new_part` may be
+  // null; otherwise it is called under a mutex before a new id is returned. Call this before anything else.
+  void RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part);
+
+  // Makes the snapshot the root. Call it before other threads use this object. Returns kNotFound if the
+  // snapshot does not exist or lacks the mounted directory. If RestoreParts has continued an earlier object,
+  // the root is the snapshot of that object, even if it has been deleted.
+  Status MountSnapshot(std::string_view name);
+
+  // Files in /.snapshots appear without their privileges (see DropPrivileges), unlike those of a mounted
+  // snapshot. Returns an object that shows them unchanged, and accepts the ids that this one has returned for
+  // them.
+  std::unique_ptr<SnapshotMeta> CopyWithPrivileges();
+
+  struct Origin {
+    SnapshotId snapshot;  // 0 for a live inode.
+    InodeId inode;
+  };
+  // Returns kStale for an id that this object has not returned.
+  Result<Origin> OriginOf(InodeId id);
+  // The reverse of OriginOf, for an inode of a snapshot.
+  InodeId Present(SnapshotId snapshot, InodeId inode);
+
+  FsId fs() const override { return live_.fs(); }
+  FsId object_fs() const override { return live_.object_fs(); }
+  InodeId root() const override { return root_; }
+  std::vector<PartitionId> KnownPartitions(bool refresh) override { return live_.KnownPartitions(refresh); }
+  Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
+  Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& op) override {
+    return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateIn(partition, op);
+  }
+  Result<meta::Inode> CreateOpen(const meta::CreateOp& op) override {
+    return IsSnapshotInode(op.parent) ? Fail(Code::kReadOnly) : live_.CreateOpen(op);
+  }
+  void ReleaseOrphan(InodeId inode) override { live_.ReleaseOrphan(inode); }
+
+  Result<std::vector<meta::ChunkRecord>> GetChunkRecords(InodeId inode, uint64_t offset,
+                                                         uint64_t len) override;
+  Result<std::vector<Result<meta::AppendReply>>> AppendChunks(
+      const std::vector<meta::AppendRequest>& requests) override {
+    return live_.AppendChunks(requests);
+  }
+  Result<std::vector<Status>> ReplaceChunks(const std::vector<meta::ReplaceRequest>& requests) override {
+    return live_.ReplaceChunks(requests);
+  }
+  std::vector<meta::SharedObject> NextUnderusedPacks(uint32_t max) override {
+    return live_.NextUnderusedPacks(max);
+  }
+  Result<ObjectId> AllocateObjectIds(PartitionId partition, uint32_t n) override {
+    return partition >= kFirstSnapshotPartition ? Fail(Code::kReadOnly)
+                                                : live_.AllocateObjectIds(partition, n);
+  }
+
+  QuotaClient& quotas() override { return live_.quotas(); }
+  Result<DirUsage> UsageBelow(InodeId dir) override {
+    return IsSnapshotInode(dir)
+               ? Fail(Code::kNotSupported, "the usage of directories in snapshots is not tracked")
+               : live_.UsageBelow(dir);
+  }
+  std::vector<Limit> LimitsAbove(InodeId inode) override {
+    return live_.LimitsAbove(IsSnapshotInode(inode) ? live_.root() : inode);
+  }
+
+  Status Sync() override { return live_.Sync(); }
+  std::string StatsText() override { return live_.StatsText(); }
+
+ private:
+  // Executes an operation that has an operand in a snapshot.
+  template <typename Op>
+  Result<typename Op::Reply> Run(const Op& op);
+  Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
+  // Executes a read of the directory /.snapshots itself.
+  template <typename Op>
+  Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op);
+  InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
+  Result<meta::Inode> RootOf(SnapshotId id, std::string_view name);
+
+  meta::Inode Present(SnapshotId snapshot, meta::Inode inode);
+
+  MetaClient& live_;
+  SnapshotClient& client_;
+  TrashView trash_{live_};
+  SnapshotReader reader_;
+  InodeId root_;
+  SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (common/base/inode_number.h).
+  bool drops_privileges_ = true;
+  const Timestamp started_ = Clock::System().Wall();
+  Mutex mu_;  // No other lock is acquired while this one is held.
+  std::function<void(Part)> on_new_part_;
+  std::vector<Part> parts_ CURVEFS_GUARDED_BY(mu_);  // Indexed from kFirstSnapshotPartition.
+  absl::flat_hash_map<Part, PartitionId> partition_of_ CURVEFS_GUARDED_BY(mu_);
+};
+
+}  // namespace curvefs::client

@@ -1,0 +1,272 @@
+#include "client/features/snapshots/snapshot_reader.h"
+
+#include <algorithm>
+#include <map>
+
+namespace curvefs::client {
+namespace {
+
+Status MalformedSnapshotPage() {
+  return {Code::kIo, "a metaserver replied with a different key range than was requested"};
+}
+
+}  // namespace
+
+Status ForEachPage(
+    const std::string& prefix,
+    const std::function<Result<proto::ReadSnapshotResponse>(proto::ReadSnapshotRequest)>& fetch,
+    const PageVisitor& visit) {
+  proto::ReadSnapshotRequest request;
+  auto& range = *request.add_range();
+  range.set_begin(prefix);
+  range.set_end(kv::PrefixEnd(prefix));
+  while (range.begin() < range.end()) {
+    ASSIGN_OR_RETURN(const auto page, fetch(request));
+    if (page.part_size() != 1 || page.part(0).until() <= range.begin()) return MalformedSnapshotPage();
+    RETURN_IF_ERROR(visit(page.part(0)));
+    range.set_begin(page.part(0).until());
+  }
+  return {};
+}
+
+Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
+                     const std::function<Status(std::string_view key, std::string_view value)>& visit) {
+  const auto fetch = [&](proto::ReadSnapshotRequest request) {
+    request.set_snapshot_id(snapshot.value);
+    return client.ReadSnapshot(partition, std::move(request));
+  };
+  const std::string prefix = meta::KindPrefix(client.context().fs, partition, kind);
+  return ForEachPage(prefix, fetch, [&](const auto& page) -> Status {
+    for (const auto& pair : page.pair()) RETURN_IF_ERROR(visit(pair.key(), pair.value()));
+    return {};
+  });
+}
+
+std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotId snapshot,
+                                                                       std::string_view key) {
+  const MutexLock lock(mu_);
+  for (Cache* cache : {&newer_, &older_}) {
+    const auto pages = cache->find(snapshot);
+    if (pages == cache->end()) continue;
+    pages->second.used_at = Clock::System().Steady();
+    auto page = pages->second.by_key.upper_bound(key);
+    if (page != pages->second.by_key.begin() && key < (--page)->second->until()) return page->second;
+  }
+  return nullptr;
+}
+
+Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(SnapshotId snapshot,
+                                                                          const std::vector<Range>& ranges,
+                                                                          uint32_t page_pairs) {
+  constexpr size_t kGenerationBytes = 32 << 20, kBytesPerPage = 300;
+  constexpr Duration kMaxIdleTime = std::chrono::minutes(2);
+  proto::ReadSnapshotRequest request;
+  request.set_snapshot_id(snapshot.value);
+  request.set_max_pairs(page_pairs);
+  for (const auto& [begin, end] : ranges) {
+    auto& range = *request.add_range();
+    range.set_begin(begin);
+    range.set_end(end);
+  }
+  const PartitionId partition = meta::PartitionOfKey(ranges.front().first);
+  auto response = client_.ReadSnapshot(partition, request);
+  if (response && response->missing_proof_size() > 0) {
+    {
+      const MutexLock lock(mu_);
+      for (const uint64_t inode : response->missing_proof()) {
+        if (const auto found = proofs_.find({snapshot, inode}); found != proofs_.end())
+          *request.add_proof() = found->second;
+      }
+    }
+    response = client_.ReadSnapshot(partition, request);
+  }
+  // A missing snapshot must not look like a missing record, such as a hole in a file.
+  if (!response && response.error().code() == Code::kNotFound)
+    return Fail(Code::kStale, response.error().message());
+  if (!response) return Fail(response.error());
+  if (response->missing_proof_size() > 0)
+    return Fail(Code::kAccessDenied,
+                "the inode was outside the token's directory when the snapshot was taken");
+  if (response->part_size() != request.range_size() || response->part(0).until() <= ranges.front().first)
+    return Fail(MalformedSnapshotPage());
+
+  std::shared_ptr<const Page> first;
+  Cache dropped;  // Destroyed without the lock.
+  const MutexLock lock(mu_);
+  if (newer_bytes_ > kGenerationBytes) {
+    dropped = std::exchange(older_, std::exchange(newer_, {}));
+    older_bytes_ = std::exchange(newer_bytes_, 0);
+  }
+  // The reader does not learn that a snapshot has been deleted.
+  const SteadyTime now = Clock::System().Steady();
+  newer_[snapshot].used_at = now;
+  for (Cache* cache : {&newer_, &older_})
+    absl::erase_if(*cache, [&](const auto& pages) { return now - pages.second.used_at > kMaxIdleTime; });
+  for (const proto::SubtreeProof& proof : response->proof()) proofs_[{snapshot, proof.inode_id()}] = proof;
+  for (int i = 0; i < response->part_size(); ++i) {
+    const Range& range = ranges[static_cast<size_t>(i)];
+    if (response->part(i).until() <= range.first) continue;  // The reply was full.
+    const auto page = std::make_shared<const Page>(std::move(*response->mutable_part(i)));
+    newer_bytes_ +=
+        kBytesPerPage + page->ByteSizeLong() + static_cast<size_t>(page->pair_size()) * kBytesPerPage / 2;
+    auto& pages = newer_[snapshot].by_key;
+    // FindCached considers only the nearest page, so a page within this one would hide the rest of it.
+    for (auto old = pages.lower_bound(range.first);
+         old != pages.end() && old->second->until() <= page->until();)
+      old = pages.erase(old);
+    pages.emplace(range.first, page);
+    if (i == 0) first = page;
+  }
+  account_.SetBytes(newer_bytes_ + older_bytes_);
+  return first;
+}
+
+Status SnapshotReader::View::Get(std::string_view key, std::string* value) const {
+  bool found = false;
+  RETURN_IF_ERROR(Scan(key, std::string(key) + '\0', [&](std::string_view, std::string_view v) {
+    found = true;
+    *value = v;
+    return false;
+  }));
+  return found ? Status() : Status(Code::kNotFound);
+}
+
+Status SnapshotReader::View::Scan(std::string_view begin, std::string_view end, const Visitor& visit) const {
+  for (Range range(begin, end); range.first < range.second;) {
+    auto page = reader_.FindCached(snapshot_, range.first);
+    if (page == nullptr) {
+      missed_ = true;
+      ASSIGN_OR_RETURN(page, reader_.Fetch(snapshot_, {range}, page_pairs_));
+    }
+    auto pair = std::partition_point(page->pair().begin(), page->pair().end(),
+                                     [&](const auto& p) { return p.key() < range.first; });
+    for (; pair != page->pair().end() && pair->key() < end; ++pair) {
+      if (!visit(pair->key(), pair->value())) return {};
+    }
+    range.first = page->until();
+  }
+  return {};
+}
+
+SnapshotReader::Range SnapshotReader::RangeOf(meta::KeyKind kind, InodeId inode) const {
+  const std::string prefix = meta::InodePrefix(client_.context().fs, kind, inode);
+  return {prefix, kv::PrefixEnd(prefix)};
+}
+
+Status SnapshotReader::FetchMissing(SnapshotId snapshot, std::vector<Range> ranges, uint32_t page_pairs) {
+  constexpr ptrdiff_t kRangesPerRequest = 2'000;
+  constexpr int kMaxRequests = 8;
+  std::map<PartitionId, std::vector<Range>> partitions;
+  for (Range& range : ranges) partitions[meta::PartitionOfKey(range.first)].push_back(std::move(range));
+  for (auto& [partition, missing] : partitions) {
+    for (int request = 0; request < kMaxRequests; ++request) {
+      std::erase_if(missing,
+                    [&](const Range& range) { return FindCached(snapshot, range.first) != nullptr; });
+      if (missing.empty()) break;
+      const std::vector<Range> some(missing.begin(),
+                                    missing.begin() + std::min(std::ssize(missing), kRangesPerRequest));
+      RETURN_IF_ERROR(StatusOnly(Fetch(snapshot, some, page_pairs)));
+    }
+  }
+  return {};
+}
+
+std::vector<InodeId> SnapshotReader::PredictDirectories(SnapshotId snapshot, InodeId dir) {
+  const SteadyTime now = Clock::System().Steady();
+  std::vector<InodeId> chosen, postponed;
+  for (size_t entries = 0; const InodeId next : walk_.Predict(dir, now)) {
+    // A candidate from another snapshot may be outside the token's directory in this one.
+    if (!FindCached(snapshot, RangeOf(meta::KeyKind::kInode, next).first)) continue;
+    const auto inode = Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(next); });
+    if (!inode || inode->length > kMaxPredictedEntries) continue;
+    entries += inode->length;
+    (entries <= kMaxPredictedEntries ? chosen : postponed).push_back(next);
+  }
+  walk_.AddCandidates(postponed, now);
+  return chosen;
+}
+
+// Returns the entries without attributes, and caches the inodes of those and of the predicted directories.
+Result<std::vector<meta::DirEntry>> SnapshotReader::FetchEntries(SnapshotId snapshot, meta::ReadDirOp op) {
+  constexpr uint32_t kMaxPrefetchedExtents = 8;  // Per file.
+  std::vector<InodeId> next;
+  if (op.cookie <= meta::kMaxReservedCookie && prefetch_.HasCredit())
+    next = PredictDirectories(snapshot, op.dir);
+  if (!next.empty()) {
+    std::vector<Range> dentries{RangeOf(meta::KeyKind::kDentry, op.dir)};
+    for (const InodeId dir : next) dentries.push_back(RangeOf(meta::KeyKind::kDentry, dir));
+    RETURN_IF_ERROR(FetchMissing(snapshot, std::move(dentries), kMaxPredictedEntries + 1));
+  }
+
+  const SteadyTime now = Clock::System().Steady();
+  std::vector<Range> ranges, extents;
+  std::vector<InodeId> candidates;
+  const auto list = [&](const meta::ReadDirOp& page) -> Result<std::vector<meta::DirEntry>> {
+    ASSIGN_OR_RETURN(auto entries,
+                     Read(
+                         snapshot, [&](const meta::Reader& reader) { return page.Evaluate(reader); },
+                         page.max_entries + 1));
+    for (const meta::DirEntry& entry : entries) {
+      const auto [inode, type] = entry.dentry;
+      ranges.push_back(RangeOf(meta::KeyKind::kInode, inode));
+      if (type == S_IFREG >> 12 && prefetch_.WantsExtents(now))
+        extents.push_back(RangeOf(meta::KeyKind::kChunk, inode));
+      if (type == S_IFDIR >> 12) candidates.push_back(inode);
+    }
+    return entries;
+  };
+  ASSIGN_OR_RETURN(auto entries, list({op.dir, op.cookie, op.max_entries}));
+  for (const InodeId dir : next) RETURN_IF_ERROR(StatusOnly(list({dir, 0, kMaxPredictedEntries})));
+  prefetch_.NoteFetched(ranges.size());
+  walk_.AddCandidates(candidates, now);
+  std::ranges::move(extents, std::back_inserter(ranges));
+  RETURN_IF_ERROR(FetchMissing(snapshot, std::move(ranges), kMaxPrefetchedExtents));
+  return entries;
+}
+
+Result<std::vector<meta::DirEntry>> SnapshotReader::List(SnapshotId snapshot, const meta::ReadDirOp& op) {
+  const auto list = [&](const meta::ReadDirOp& page) {
+    return Read(
+        snapshot, [&](const meta::Reader& reader) { return page.Evaluate(reader); }, op.max_entries + 1);
+  };
+  ASSIGN_OR_RETURN(auto entries, list({op.dir, op.cookie, op.max_entries}));
+  if (!op.with_inodes) return entries;
+  prefetch_.NoteAccess(entries.size());
+  const auto is_cached = [&](const meta::DirEntry& entry) {
+    return FindCached(snapshot, meta::InodeKey(client_.context().fs, entry.dentry.inode)) != nullptr;
+  };
+  if (!std::ranges::all_of(entries, is_cached)) RETURN_IF_ERROR(StatusOnly(FetchEntries(snapshot, op)));
+  return list(op);
+}
+
+// Call after a file of `dir` has needed a request. Errors are left to the reads that need the records.
+void SnapshotReader::NoteMiss(SnapshotId snapshot, InodeId dir) {
+  const std::optional<uint64_t> cookie = prefetch_.BeginPage(dir, Clock::System().Steady());
+  if (!cookie) return prefetch_.NoteMiss(dir, Clock::System().Steady());
+  const auto page = FetchEntries(snapshot, {dir, *cookie, DirectoryPrefetch::kPageEntries});
+  const bool more = page && page->size() == DirectoryPrefetch::kPageEntries;
+  prefetch_.EndPage(dir, more ? std::optional(page->back().cookie) : std::nullopt, Clock::System().Steady());
+}
+
+Result<meta::Inode> SnapshotReader::Lookup(SnapshotId snapshot, InodeId dir, std::string_view name) {
+  prefetch_.NoteAccess();
+  const View view(*this, snapshot, 0);
+  ASSIGN_OR_RETURN(meta::Inode inode, meta::Lookup({view, client_.context()}, dir, name));
+  if (view.missed() && inode.is_file()) NoteMiss(snapshot, dir);
+  return inode;
+}
+
+Result<std::vector<meta::ChunkRecord>> SnapshotReader::GetChunkRecords(SnapshotId snapshot, InodeId file,
+                                                                       uint64_t offset, uint64_t len) {
+  prefetch_.NoteDataRead(Clock::System().Steady());
+  const meta::FsContext fs = client_.context();
+  const View view(*this, snapshot, 0);
+  const meta::Reader reader(view, fs);
+  ASSIGN_OR_RETURN(auto records, meta::RecordsInRange(reader, file, offset, len));
+  if (view.missed() && offset == 0) {
+    if (const InodeId dir = reader.GetInode(file).value_or(meta::Inode()).parent) NoteMiss(snapshot, dir);
+  }
+  return records;
+}
+
+}  // namespace curvefs::client

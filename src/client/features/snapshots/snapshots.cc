@@ -1,0 +1,410 @@
+#include "client/features/snapshots/snapshots.h"
+
+#include <algorithm>
+#include <set>
+
+#include "common/base/clock.h"
+#include "common/base/format.h"
+#include "common/base/gcm.h"
+#include "common/base/printable.h"
+#include "meta/model/delegation.h"
+#include "meta/model/snapshots.h"
+
+namespace curvefs::client {
+namespace {
+
+using proto::Snapshot;
+using proto::SnapshotCatalog;
+
+// Long enough for the delegations of a crashed mount to be revoked.
+constexpr Duration kCaptureTimeout = std::chrono::seconds(30);
+
+Snapshot* FindEntry(SnapshotCatalog& catalog, uint32_t id) {
+  const auto found = std::ranges::find(*catalog.mutable_snapshot(), id, &Snapshot::id);
+  return found == catalog.mutable_snapshot()->end() ? nullptr : &*found;
+}
+
+// Calls `change` with the entry of a snapshot that is being created.
+Status UpdateNewEntry(SnapshotClient& client, Snapshot* entry,
+                      const std::function<void(SnapshotCatalog&, Snapshot&)>& change) {
+  Snapshot changed;
+  RETURN_IF_ERROR(UpdateCatalog(client, [&](SnapshotCatalog& catalog) -> Status {
+    Snapshot* found = FindEntry(catalog, entry->id());
+    if (found == nullptr || found->state() != Snapshot::CREATING)
+      return {Code::kNotFound, "the snapshot was deleted while it was being created"};
+    change(catalog, *found);
+    changed = *found;
+    return {};
+  }));
+  *entry = changed;
+  return {};
+}
+
+Status CaptureWithRetries(SnapshotClient& client, Snapshot* entry, bool* retried) {
+  ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
+  for (const SteadyTime until = Clock::System().Steady() + kCaptureTimeout;; *retried = true) {
+    const Status s = client.Capture(SnapshotId(entry->id()), std::string(secret.view()));
+    if (s.code() != Code::kStale) return s;
+    if (Clock::System().Steady() >= until)
+      return {
+          Code::kUnavailable,
+          fmt::format("cannot pause all copysets for a snapshot ({}); see 'curvefs status'", s.message())};
+    SleepFor(std::chrono::milliseconds(50));
+    RETURN_IF_ERROR(UpdateNewEntry(client, entry, [](SnapshotCatalog& catalog, Snapshot& e) {
+      catalog.set_last_id(catalog.last_id() + 1);
+      e.set_id(catalog.last_id());
+    }));
+  }
+}
+
+// Calls `visit` with each version of the partition and the id of the previous version of the same record, or
+// 0.
+Status ForEachVersion(SnapshotClient& client, PartitionId partition,
+                      const std::function<Status(const meta::Version&, SnapshotId)>& visit) {
+  meta::Version previous;
+  return ForEachRecord(
+      client, SnapshotId(), partition, meta::KeyKind::kVersion,
+      [&](std::string_view key, std::string_view value) -> Status {
+        auto version = meta::DecodeVersion(key, value);
+        if (!version) return {};
+        RETURN_IF_ERROR(visit(*version, version->key == previous.key ? previous.snapshot : SnapshotId()));
+        previous = *std::move(version);
+        return {};
+      });
+}
+
+Status MeasurePartition(SnapshotClient& client, PartitionId partition,
+                        std::map<SnapshotId, SnapshotSpace>* spaces) {
+  std::vector<meta::SnapshotMarker> markers;
+  for (const auto& [id, space] : *spaces) {
+    const Status s =
+        ForEachRecord(client, id, partition, meta::KeyKind::kPartition,
+                      [&](std::string_view, std::string_view value) -> Status {
+                        ASSIGN_OR_RETURN(const meta::PartitionRecord counters, meta::DecodePartition(value));
+                        markers.push_back({.id = id, .counters = counters});
+                        return {};
+                      });
+    if (s.code() != Code::kNotFound) RETURN_IF_ERROR(s);  // The partition may be newer than the snapshot.
+  }
+  struct Data {
+    uint64_t bytes = 0;
+    size_t first = SIZE_MAX, end = 0;  // The range of `markers` that has the data.
+  };
+  const auto charge = [&](const Data& data) {
+    for (size_t i = data.first; i < data.end; ++i) (*spaces)[markers[i].id].retained_bytes += data.bytes;
+    if (data.end > 0 && data.first == data.end - 1)
+      (*spaces)[markers[data.first].id].unique_bytes += data.bytes;
+  };
+  absl::flat_hash_map<ObjectId, Data> retained;
+  RETURN_IF_ERROR(ForEachRecord(client, SnapshotId(), partition, meta::KeyKind::kRetained,
+                                [&](std::string_view key, std::string_view) {
+                                  if (meta::ParsedKey parsed; meta::ParseKey(key, &parsed))
+                                    retained[parsed.object_id];
+                                  return Status();
+                                }));
+  RETURN_IF_ERROR(
+      ForEachVersion(client, partition, [&](const meta::Version& version, SnapshotId previous) -> Status {
+        if (!version.value || meta::KindOfKey(version.key) != meta::KeyKind::kChunk) return {};
+        const auto extent = meta::DecodeChunk(InodeId(), 0, *version.value);
+        const auto first = std::ranges::partition_point(
+            markers, [&](const auto& m) { return m.id <= previous || !m.Covers(version.key); });
+        const auto end = std::ranges::upper_bound(markers, version.snapshot, {}, &meta::SnapshotMarker::id);
+        if (!extent || first >= end) return {};
+        const Data seen{extent->inline_data.size(), static_cast<size_t>(first - markers.begin()),
+                        static_cast<size_t>(end - markers.begin())};
+        charge(seen);
+        if (const auto found = retained.find(extent->counted_id()); found != retained.end())
+          found->second = {extent->object_size, std::min(found->second.first, seen.first),
+                           std::max(found->second.end, seen.end)};
+        return {};
+      }));
+  for (const auto& [id, data] : retained) charge(data);
+  return {};
+}
+
+// Compares two snapshots. It descends only into directories that contain an inode with a version between
+// them.
+class SnapshotDiff {
+ public:
+  using Report = std::function<Status(char, const std::string&)>;
+  SnapshotDiff(SnapshotClient& client, SnapshotId from, SnapshotId to, const Report& report)
+      : client_(client), reader_(client), from_(from), to_(to), report_(report) {}
+
+  Status Run(InodeId top) {
+    ASSIGN_OR_RETURN(const auto partitions, client_.ListPartitions());
+    for (const PartitionId partition : partitions) {
+      RETURN_IF_ERROR(
+          ForEachVersion(client_, partition, [&](const meta::Version& version, SnapshotId) -> Status {
+            meta::ParsedKey key;
+            if (version.snapshot < std::min(from_, to_) || version.snapshot >= std::max(from_, to_) ||
+                !meta::ParseKey(version.key, &key) || key.kind != meta::KeyKind::kInode)
+              return {};
+            return MarkChanged(key.inode);
+          }));
+    }
+    RETURN_IF_ERROR(ReportIfModified(top, "/"));
+    pending_ = {{top, top, ""}};
+    while (!pending_.empty()) {
+      const Directories next = std::move(pending_.back());
+      pending_.pop_back();
+      RETURN_IF_ERROR(Compare(next));
+    }
+    return {};
+  }
+
+ private:
+  struct Directories {
+    InodeId before, after;  // 0: treated as empty.
+    std::string path;
+  };
+
+  // Returns an inode with id 0 if the snapshot has none.
+  Result<meta::Inode> Find(SnapshotId snapshot, InodeId id) {
+    auto inode = reader_.Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(id); });
+    // kStale: the partition is newer than the snapshot.
+    if (!inode && inode.error().code() != Code::kNotFound && inode.error().code() != Code::kStale)
+      return inode;
+    return inode.value_or(meta::Inode());
+  }
+
+  using Records = std::map<std::string, std::string>;
+  Result<Records> ReadRecords(SnapshotId snapshot, meta::KeyKind kind, InodeId id) {
+    Records records;
+    const std::string prefix = meta::InodePrefix(client_.context().fs, kind, id);
+    RETURN_IF_ERROR(reader_.Read(snapshot, [&](const meta::Reader& reader) {
+      return reader.view().Scan(prefix, kv::PrefixEnd(prefix),
+                                [&](std::string_view key, std::string_view value) {
+                                  records.emplace(key, value);
+                                  return true;
+                                });
+    }));
+    return records;
+  }
+
+  // Marks the inode and the directories above each of its names.
+  Status MarkChanged(InodeId first) {
+    for (std::vector<InodeId> stack{first}; !stack.empty();) {
+      const InodeId id = stack.back();
+      stack.pop_back();
+      if (!id || !changed_.insert(id).second) continue;
+      ASSIGN_OR_RETURN(const meta::Inode inode, Find(to_, id));
+      stack.push_back(inode.parent);
+      if ((inode.flags & meta::kHasLinks) == 0) continue;
+      ASSIGN_OR_RETURN(const Records links, ReadRecords(to_, meta::KeyKind::kLink, id));
+      for (const auto& [key, value] : links) {
+        if (meta::ParsedKey link; meta::ParseKey(key, &link)) stack.push_back(link.parent);
+      }
+    }
+    return {};
+  }
+
+  Result<std::map<std::string, meta::Dentry>> ListAll(SnapshotId snapshot, InodeId dir) {
+    std::map<std::string, meta::Dentry> entries;
+    if (!dir) return entries;
+    RETURN_IF_ERROR(reader_.Read(snapshot, [&](const meta::Reader& reader) {
+      return meta::ListDirectory(reader, dir, 0, [&](const meta::ListedEntry& entry) {
+        entries.emplace(entry.name, entry.dentry);
+        return true;
+      });
+    }));
+    return entries;
+  }
+
+  // The times of a directory change with its entries, which are reported themselves.
+  static bool AttributesDiffer(const meta::Inode& a, const meta::Inode& b) {
+    if (std::tie(a.mode, a.uid, a.gid) != std::tie(b.mode, b.uid, b.gid) ||
+        ((a.flags ^ b.flags) & meta::kProtectionFlags) != 0)
+      return true;
+    if (a.is_dir()) return a.version == b.version && a.mtime != b.mtime;
+    return std::tie(a.version, a.length, a.nlink, a.mtime, a.ctime) !=
+           std::tie(b.version, b.length, b.nlink, b.mtime, b.ctime);
+  }
+
+  Status ReportIfModified(InodeId id, const std::string& path) {
+    ASSIGN_OR_RETURN(const meta::Inode old, Find(from_, id));
+    ASSIGN_OR_RETURN(const meta::Inode now, Find(to_, id));
+    if (AttributesDiffer(old, now)) return report_('M', path);
+    if (((old.flags | now.flags) & meta::kHasXattrs) == 0) return {};
+    ASSIGN_OR_RETURN(const Records before, ReadRecords(from_, meta::KeyKind::kXattr, id));
+    ASSIGN_OR_RETURN(const Records after, ReadRecords(to_, meta::KeyKind::kXattr, id));
+    return before == after ? Status() : report_('M', path);
+  }
+
+  Status Compare(const Directories& dirs) {
+    ASSIGN_OR_RETURN(const auto before, ListAll(from_, dirs.before));
+    ASSIGN_OR_RETURN(const auto after, ListAll(to_, dirs.after));
+    std::vector<Directories> below;
+    for (const auto& [name, entry] : before) {
+      if (const auto same = after.find(name); same != after.end() && same->second.inode == entry.inode)
+        continue;
+      RETURN_IF_ERROR(report_('-', dirs.path + "/" + name));
+      if (entry.type == S_IFDIR >> 12) below.push_back({entry.inode, InodeId(), dirs.path + "/" + name});
+    }
+    for (const auto& [name, entry] : after) {
+      const auto same = before.find(name);
+      const bool added = same == before.end() || same->second.inode != entry.inode;
+      if (!added && !changed_.contains(entry.inode)) continue;
+      const std::string path = dirs.path + "/" + name;
+      RETURN_IF_ERROR(added ? report_('+', path) : ReportIfModified(entry.inode, path));
+      if (entry.type == S_IFDIR >> 12) below.push_back({added ? InodeId() : entry.inode, entry.inode, path});
+    }
+    pending_.insert(pending_.end(), below.rbegin(), below.rend());  // The removals are visited first.
+    return {};
+  }
+
+  SnapshotClient& client_;
+  SnapshotReader reader_;
+  const SnapshotId from_, to_;
+  const Report& report_;
+  std::set<InodeId> changed_;  // And their ancestors in `to_`.
+  std::vector<Directories> pending_;
+};
+
+}  // namespace
+
+bool IsVisible(const Snapshot& snapshot) {
+  return snapshot.state() == Snapshot::READY && snapshot.kind() != Snapshot::BACKUP &&
+         snapshot.kind() != Snapshot::TEMPORARY;
+}
+
+Status CheckSnapshotName(std::string_view name) {
+  if (!name.empty() && name.size() <= kMaxSnapshotName && !name.starts_with('.') && !name.contains('/') &&
+      ToPrintable(name) == name)
+    return {};
+  return {Code::kInvalid,
+          fmt::format(
+              "a snapshot name must have 1 to {} printable characters, contain no '/' and not start with '.'",
+              kMaxSnapshotName)};
+}
+
+Result<SnapshotCatalog> ReadCatalog(SnapshotClient& client) {
+  SnapshotCatalog catalog;
+  RETURN_IF_ERROR(ForEachRecord(client, SnapshotId(), PartitionId(0), meta::KeyKind::kCatalog,
+                                [&](std::string_view, std::string_view value) {
+                                  return catalog.ParseFromString(std::string(value))
+                                             ? Status()
+                                             : Status(Code::kCorrupt, "the list of snapshots is malformed");
+                                }));
+  return catalog;
+}
+
+Result<Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name) {
+  ASSIGN_OR_RETURN(const SnapshotCatalog catalog, ReadCatalog(client));
+  for (const Snapshot& snapshot : catalog.snapshot()) {
+    if (snapshot.name() == name && IsVisible(snapshot)) return snapshot;
+  }
+  return Fail(Code::kNotFound,
+              fmt::format("there is no snapshot '{}'; 'curvefs snapshot list' shows the existing ones",
+                          ToPrintable(name)));
+}
+
+Result<SnapshotId> SnapshotClient::ResolveName(std::string_view name) {
+  ASSIGN_OR_RETURN(const Snapshot snapshot, FindSnapshot(*this, name));
+  return SnapshotId(snapshot.id());
+}
+
+Status UpdateCatalog(SnapshotClient& client, const std::function<Status(SnapshotCatalog&)>& change) {
+  for (;;) {
+    proto::UpdateSnapshotsRequest request;
+    SnapshotCatalog& catalog = *request.mutable_catalog();
+    ASSIGN_OR_RETURN(catalog, ReadCatalog(client));
+    const std::string unchanged = catalog.SerializeAsString();
+    RETURN_IF_ERROR(change(catalog));
+    if (catalog.SerializeAsString() == unchanged) return {};
+    catalog.set_version(catalog.version() + 1);
+    const auto updated = client.UpdateSnapshots(PartitionId(0), std::move(request));
+    if (updated || updated.error().code() != Code::kBusy) return StatusOnly(updated);
+  }
+}
+
+Result<Snapshot> CreateSnapshot(SnapshotClient& client, Snapshot entry,
+                                const std::function<Status(const SnapshotCatalog&)>& precondition) {
+  RETURN_IF_ERROR(UpdateCatalog(client, [&](SnapshotCatalog& catalog) -> Status {
+    if (precondition) RETURN_IF_ERROR(precondition(catalog));
+    for (const Snapshot& other : catalog.snapshot()) {
+      if (!entry.name().empty() && other.name() == entry.name() && other.state() != Snapshot::DELETING)
+        return {Code::kExists, fmt::format("the snapshot '{}' already exists", entry.name())};
+    }
+    if (catalog.snapshot_size() >= kMaxSnapshots)
+      return {Code::kNoSpace,
+              fmt::format("the file system has reached the limit of {} snapshots and backups; delete some",
+                          kMaxSnapshots)};
+    catalog.set_last_id(catalog.last_id() + 1);
+    entry.set_id(catalog.last_id());
+    entry.set_created_ns(client.Now().ns);
+    *catalog.add_snapshot() = entry;
+    return {};
+  }));
+  bool retried = false;
+  Status s = CaptureWithRetries(client, &entry, &retried);
+  if (s.ok()) {
+    s = UpdateNewEntry(client, &entry, [&](SnapshotCatalog& catalog, Snapshot& e) {
+      e.set_state(Snapshot::READY);
+      // The failed attempts may have left markers. This entry makes the next purge look for them.
+      if (retried) catalog.add_snapshot()->set_state(Snapshot::DELETING);
+    });
+  }
+  if (s.ok()) return entry;
+  (void)MarkDeleted(client, [&](const Snapshot& other) { return other.id() == entry.id(); });
+  return Fail(s);
+}
+
+Status MarkDeleted(SnapshotClient& client, const std::function<bool(const Snapshot&)>& which) {
+  return UpdateCatalog(client, [&](SnapshotCatalog& catalog) {
+    for (Snapshot& snapshot : *catalog.mutable_snapshot()) {
+      if (which(snapshot)) snapshot.set_state(Snapshot::DELETING);
+    }
+    return Status();
+  });
+}
+
+Status PurgeSnapshots(SnapshotClient& client, const std::function<bool()>& cancelled) {
+  ASSIGN_OR_RETURN(const SnapshotCatalog catalog, ReadCatalog(client));
+  proto::UpdateSnapshotsRequest request;
+  auto& prune = *request.mutable_prune();
+  prune.set_last_id(catalog.last_id());
+  std::multiset<uint32_t> deleted;
+  for (const Snapshot& snapshot : catalog.snapshot()) {
+    if (snapshot.state() == Snapshot::DELETING) {
+      deleted.insert(snapshot.id());
+    } else {
+      prune.add_keep_id(snapshot.id());
+    }
+  }
+  if (deleted.empty()) return {};
+  ASSIGN_OR_RETURN(const auto partitions, client.ListPartitions());
+  for (const PartitionId partition : partitions) {
+    do {
+      if (cancelled && cancelled()) return Code::kInterrupted;
+      ASSIGN_OR_RETURN(const auto step, client.UpdateSnapshots(partition, request));
+      prune.set_cursor(step.cursor());
+    } while (!prune.cursor().empty());
+  }
+  return UpdateCatalog(client, [&](SnapshotCatalog& now) {
+    std::multiset<uint32_t> left = deleted;
+    auto& all = *now.mutable_snapshot();
+    all.erase(std::remove_if(all.begin(), all.end(),
+                             [&](const Snapshot& s) { return !left.extract(s.id()).empty(); }),
+              all.end());
+    return Status();
+  });
+}
+
+Result<std::map<SnapshotId, SnapshotSpace>> MeasureSnapshots(SnapshotClient& client,
+                                                             const SnapshotCatalog& catalog) {
+  std::map<SnapshotId, SnapshotSpace> spaces;
+  for (const Snapshot& snapshot : catalog.snapshot()) {
+    if (snapshot.state() == Snapshot::READY) spaces[SnapshotId(snapshot.id())];
+  }
+  ASSIGN_OR_RETURN(const auto partitions, client.ListPartitions());
+  for (const PartitionId partition : partitions)
+    RETURN_IF_ERROR(MeasurePartition(client, partition, &spaces));
+  return spaces;
+}
+
+Status DiffSnapshots(SnapshotClient& client, InodeId top, SnapshotId from, SnapshotId to,
+                     const std::function<Status(char, const std::string&)>& report) {
+  return SnapshotDiff(client, from, to, report).Run(top);
+}
+
+}  // namespace curvefs::client

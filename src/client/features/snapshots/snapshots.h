@@ -1,0 +1,57 @@
+// Creates, deletes, measures and compares snapshots. See ADR 0049.
+//
+// The *catalog* in partition 0 lists the snapshots. Clients modify it with compare-and-swap, so any number of
+// them may call these functions at once. All functions block.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "client/features/snapshots/snapshot_reader.h"
+
+namespace curvefs::client {
+
+inline constexpr int kMaxSnapshots = 1'000;  // Including those of backups.
+inline constexpr size_t kMaxSnapshotName = 128;
+
+// Returns whether the snapshot is complete and appears in /.snapshots.
+bool IsVisible(const proto::Snapshot& snapshot);
+// Returns kInvalid unless a user may give a snapshot this name.
+Status CheckSnapshotName(std::string_view name);
+
+Result<proto::SnapshotCatalog> ReadCatalog(SnapshotClient& client);
+// Returns the visible snapshot with this name, or kNotFound.
+Result<proto::Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name);
+// Applies `change`, again if another client was faster. If `change` fails, nothing is written.
+Status UpdateCatalog(SnapshotClient& client, const std::function<Status(proto::SnapshotCatalog&)>& change);
+
+// Takes a snapshot with the name, kind and backup id of `entry`. It has the mutations that any client
+// has completed, but not this process's dirty data. `precondition`, which may be null, is evaluated
+// atomically with adding the entry. Returns kExists if the name is in use, and kUnavailable if no instant was
+// found at which all copysets could pause.
+Result<proto::Snapshot> CreateSnapshot(
+    SnapshotClient& client, proto::Snapshot entry,
+    const std::function<Status(const proto::SnapshotCatalog&)>& precondition = nullptr);
+
+// Hides the snapshots that match. PurgeSnapshots then releases their space.
+Status MarkDeleted(SnapshotClient& client, const std::function<bool(const proto::Snapshot&)>& which);
+// Finishes the deletion of all marked snapshots. Returns kInterrupted once `cancelled`, which may be null, is
+// true.
+Status PurgeSnapshots(SnapshotClient& client, const std::function<bool()>& cancelled = nullptr);
+
+// The file data that a snapshot has and the live file system does not.
+struct SnapshotSpace {
+  uint64_t retained_bytes = 0;
+  uint64_t unique_bytes = 0;  // The part that no other snapshot has, which deleting this one returns.
+};
+Result<std::map<SnapshotId, SnapshotSpace>> MeasureSnapshots(SnapshotClient& client,
+                                                             const proto::SnapshotCatalog& catalog);
+
+// Reports the paths below `top` that were added ('+'), removed ('-') or modified ('M') from one snapshot to
+// another, until `report` fails. A rename removes and adds every path below it. The removal of a path
+// precedes its addition. The cost depends on the number of changes and on the size of their directories.
+Status DiffSnapshots(SnapshotClient& client, InodeId top, SnapshotId from, SnapshotId to,
+                     const std::function<Status(char change, const std::string& path)>& report);
+
+}  // namespace curvefs::client

@@ -1,0 +1,72 @@
+// Removes entries from the trash when their retention has passed, or when a quota needs their space.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <vector>
+
+#include "client/features/trash/trash_cursor.h"
+#include "common/base/loop.h"
+
+namespace curvefs::fs {
+
+// One pass over the trash. Afterward, the live and the deleted files of each directory, user and group
+// together fit into its quota; the oldest entries go first. Several mounts may run passes at once. Not
+// thread-safe.
+class TrashExpiry {
+ public:
+  // Entries from before `cutoff` have expired. `meta` must outlive this object.
+  TrashExpiry(client::MetaClient& meta, Timestamp cutoff) : meta_(meta), cutoff_(cutoff), cursor_(meta, {}) {}
+
+  // Does a bounded amount of work, and returns how many entries it has removed. After an error, start a new
+  // pass.
+  Result<uint64_t> Step();
+  bool done() const { return scanned_ && doomed_.empty(); }
+
+ private:
+  struct Subject {
+    client::Limit limit;
+    std::vector<std::pair<meta::TombstoneId, uint64_t>> entries;  // With their bytes, the oldest first.
+  };
+  Result<std::vector<client::Limit>> ListLimits();
+  Status Visit(const meta::TrashEntry& entry);
+  Status ChooseExcess();
+
+  client::MetaClient& meta_;
+  const Timestamp cutoff_;
+  client::TrashCursor cursor_;
+  bool scanned_ = false;
+  std::vector<meta::TombstoneId> doomed_;  // Removed from the back.
+  std::map<InodeId, Subject>
+      subjects_;                        // Those with a quota. Loaded at the first entry that has not expired.
+  std::map<InodeId, InodeId> parents_;  // Of live and deleted directories.
+};
+
+// Returns the cutoff for a pass. Without a retention, nothing expires, but the quotas still apply: a client
+// can add entries to a trash that is turned off.
+inline Timestamp TrashCutoff(Timestamp now, Duration retention) {
+  return retention > Duration() ? Timestamp{now.ns - retention.count()} : Timestamp();
+}
+
+// Runs a TrashExpiry every ten seconds, on a background thread that works at most a fifth of the time.
+class TrashLoop {
+ public:
+  using Retention = std::function<std::optional<Duration>()>;
+
+  // The loop skips its work while `retention` returns nullopt. `meta` and `clock` must outlive this object.
+  TrashLoop(client::MetaClient& meta, const Clock& clock, Retention retention);
+  // Waits for the step in progress.
+  ~TrashLoop() { loop_.Stop(); }
+
+ private:
+  void Step();
+
+  client::MetaClient& meta_;
+  const Clock& clock_;
+  const Retention retention_;
+  std::optional<TrashExpiry> pass_;
+  TaskQueue loop_;
+};
+
+}  // namespace curvefs::fs
