@@ -44,7 +44,7 @@ inline constexpr size_t kMaxInlineRecord = 128 << 10;  // Bytes of file data in 
 inline constexpr uint64_t kMaxTrashSeconds = uint64_t{3650} * 86'400;  // The longest trash retention.
 
 // Limits on client sessions and their reply cache; see server/metaserver/session/session_table.h.
-inline constexpr size_t kMaxSessions = 10'000;                   // Per copyset.
+inline constexpr size_t kMaxSessions = 24'000;                   // Per copyset.
 inline constexpr size_t kMaxMachineSessions = kMaxSessions / 4;  // Per client machine and leader.
 inline constexpr size_t kMaxSessionOwner = 255;  // Bytes in the description of a session's owner.
 // How far a request number may be ahead of the session's oldest unacknowledged request.

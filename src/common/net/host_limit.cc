@@ -39,7 +39,7 @@ std::string_view HostOf(std::string_view peer) {
 }
 
 size_t DefaultMaxConnections() {
-  constexpr rlim_t kMaxDefault = 10'000;
+  constexpr rlim_t kMaxDefault = 24'000;
   rlimit files{};
   return ::getrlimit(RLIMIT_NOFILE, &files) == 0 ? std::min(kMaxDefault, files.rlim_cur / 3) : kMaxDefault;
 }

@@ -13,7 +13,7 @@
 namespace curvefs::mds {
 namespace {
 
-constexpr size_t kMaxMountsPerSubtreeToken = kMaxSessions / 10;
+constexpr size_t kMaxMountsPerSubtreeToken = 1'000;
 
 Status CheckName(const std::string& name) {
   if (name.empty() || name.size() > kMaxFsName)

@@ -114,7 +114,7 @@ void OpenSession(const MetaTarget& target, std::shared_ptr<proto::OpenSessionReq
   if (target.copyset->options().is_evicted(request->owner()))
     return reply(FailureOf(target, {Code::kNotPermitted, proto::kEvictedError}));
   // Tenants can share a machine, so one must not reach the limit of the machine.
-  constexpr size_t kMaxTenantSessions = kMaxMachineSessions / 2;
+  constexpr size_t kMaxTenantSessions = 1'250;
   if (target.subdir && target.copyset->session_table().CountOfPrincipal(target.principal) +
                                target.copyset->sessions().opening() >=
                            kMaxTenantSessions) {
