@@ -4,7 +4,7 @@
   files N         creates N empty files through two mounts, restarts a leader, and checks, backs up and restores them
   file-systems N  creates N file systems
   mounts N        mounts one file system N times, then kills its leader
-  clients N       does the same with N clients of the library, which share one process
+  clients N       does the same with N clients of the library, a thousand per process; needs a limit of 6 N open files
   copysets N      reports what a mount on S3 with a disk cache and a client of the library cost while they are idle,
                   with 1 and with N copysets; needs the target s3_test_server
 
@@ -170,45 +170,63 @@ def measure_file_systems():
     measure_idle_cpu()
 
 
-def measure_failover(connect, make_directory):
+def measure_failover(connect_all, create_on_all):
     create_fs("bench")
     empty = resident_bytes()
-    with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        clients = list(pool.map(connect, range(options.count)))
-        list(pool.map(make_directory, clients, (f"before{i}" for i in range(options.count))))
+    connect_all()
+    create_on_all("before")
     time.sleep(15)
     leader = measure_idle_cpu()
     report("Resident memory of a metaserver per client", f"{(resident_bytes() - empty) // options.count >> 10} KiB")
     start = time.monotonic()
     os.kill(leader, signal.SIGKILL)
-    with concurrent.futures.ThreadPoolExecutor(64) as pool:
-        list(pool.map(make_directory, clients, map(str, range(options.count))))
+    create_on_all("after")
     report("Time from killing the leader until every client has created a directory", f"{time.monotonic() - start:.1f} s")
 
 
+def in_threads(count, function, items):
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        return list(pool.map(function, items))
+
+
 def measure_mounts():
-    measure_failover(mount, lambda path, name: (path / name).mkdir())
+    measure_failover(lambda: in_threads(8, mount, range(options.count)),
+                     lambda name: in_threads(64, lambda path: (path / f"{name}.{path.name}").mkdir(), mounted))
 
 
-def measure_clients():
+def serve_clients(numbers, pipe):
+    """Connects clients of the library, and then has each create a directory for every name from the pipe."""
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
-    # Since Linux 6.17, a process has only four futex buckets per CPU, and each wake-up would scan a thousand of these threads.
+    # Since Linux 6.17, a process has only four futex buckets per CPU, and each wake-up would scan many of these threads.
     ctypes.CDLL(None).prctl(*map(ctypes.c_ulong, (PR_FUTEX_HASH, PR_FUTEX_HASH_SET_SLOTS, 1 << 16, 0, 0)))
     library = ctypes.CDLL(programs / "libcurvefs.so.0")
     library.curvefs_last_error.restype = ctypes.c_char_p
+    clients = {number: ctypes.c_void_p() for number in numbers}
 
     def check(result):
         if result < 0:
             raise OSError(-result, library.curvefs_last_error().decode())
 
-    def connect(_):
-        client = ctypes.c_void_p()
+    for client in clients.values():
         check(library.curvefs_connect(f"mds://{mds}/bench".encode(), None, None, ctypes.byref(client)))
-        cleanup.callback(library.curvefs_disconnect, client)
-        return client
+    while name := pipe.recv():
+        in_threads(16, lambda number: check(library.curvefs_mkdir(clients[number], f"/{name}{number}".encode(), 0o755)), numbers)
+        pipe.send(None)
 
-    measure_failover(connect, lambda client, name: check(library.curvefs_mkdir(client, f"/{name}".encode(), 0o755)))
-    report("Threads per client", f"{len(os.listdir('/proc/self/task')) / options.count:.1f}")
+
+def measure_clients():
+    pipes = []
+
+    def connect_all():
+        for first in range(0, options.count, 1000):
+            ours, theirs = multiprocessing.Pipe()
+            process = multiprocessing.Process(target=serve_clients, args=(range(options.count)[first:first + 1000], theirs))
+            process.start()
+            cleanup.callback(process.kill)
+            theirs.close()
+            pipes.append(ours)
+
+    measure_failover(connect_all, lambda name: in_threads(len(pipes), lambda pipe: (pipe.send(name), pipe.recv()), pipes))
 
 
 def report_footprints(when, pids, seconds=10):
@@ -273,8 +291,7 @@ def measure_copysets():
 
 
 def unmount_all():
-    with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        list(pool.map(lambda path: curvefs("umount", path), mounted))
+    in_threads(16, lambda path: curvefs("umount", path), mounted)
     mounted.clear()
 
 
@@ -301,7 +318,7 @@ with contextlib.ExitStack() as cleanup:
         (base / name).chmod(0o700)
     cluster = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json", base / "cluster"))
     mds = cluster["mds"]
-    cleanup.callback(curvefs, "cluster", "down", base / "cluster")
+    cleanup.callback(curvefs, "cluster", "down", "--force", base / "cluster")
     mounted = []
     cleanup.callback(unmount_all)
     MEASUREMENTS[options.what]()

@@ -87,9 +87,16 @@ stop_link() {
 start_minio() { # start_minio HOST:PORT: starts MinIO on the servers' side, and creates the bucket "bench".
   export AWS_ACCESS_KEY_ID=benchaccess AWS_SECRET_ACCESS_KEY=benchsecret
   endpoint=http://$1
-  mkdir "$disk/s3"
+  mkdir "$disk/s3" "$disk/certs"
+  if [ -n "${HTTPS:-}" ]; then
+    endpoint=https://$1
+    export SSL_CERT_FILE="$disk/certs/public.crt" CURVEFS_S3_CA="$disk/certs/public.crt"
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=minio -addext "subjectAltName=IP:${1%:*}" \
+      -keyout "$disk/certs/private.key" -out "$SSL_CERT_FILE" 2>/dev/null
+    export CURL_CA_BUNDLE="$SSL_CERT_FILE"
+  fi
   start_process minio "$servers" env MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
-    MINIO_UPDATE=off MINIO_BROWSER=off "$minio" server "$disk/s3" --address "$1"
+    MINIO_UPDATE=off MINIO_BROWSER=off "$minio" server "$disk/s3" --address "$1" --certs-dir "$disk/certs"
   await 30 on_server curl -sf -X PUT --aws-sigv4 aws:amz:us-east-1:s3 -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY \
     -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$endpoint/bench" || die_with_log minio "MinIO did not start"
 }

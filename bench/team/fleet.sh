@@ -9,6 +9,7 @@
 #   MOUNTS          The number of mounts (default: 4).
 #   MOUNT_OPTIONS   For example "--cache-group bench".
 #   LINK_MB         The bandwidth of the link in MB/s (default: no limit).
+#   HTTPS           If set, MinIO uses TLS.
 #   PYTHON          The interpreter (default: python3).
 #
 # Needs what cloud.sh needs, and etcd or redis-server.
