@@ -74,6 +74,7 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
     {
       const MutexLock lock(mu_);
       for (const uint64_t inode : response->missing_proof()) {
+        proofs_.insert(older_proofs_.extract({snapshot, inode}));
         if (const auto found = proofs_.find({snapshot, inode}); found != proofs_.end())
           *request.add_proof() = found->second;
       }
@@ -96,6 +97,12 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
   if (newer_bytes_ > kGenerationBytes) {
     dropped = std::exchange(older_, std::exchange(newer_, {}));
     older_bytes_ = std::exchange(newer_bytes_, 0);
+  }
+  // Only a lookup of its name restores the proof of an inode, so many are retained, and the lookup must not
+  // use a cached page.
+  if (constexpr size_t kProofsPerGeneration = 400'000; proofs_.size() > kProofsPerGeneration) {
+    older_proofs_ = std::exchange(proofs_, {});
+    DropPages();
   }
   // The reader does not learn that a snapshot has been deleted.
   const SteadyTime now = Clock::System().Steady();

@@ -99,8 +99,10 @@ class SnapshotReader {
   using Cache = absl::flat_hash_map<SnapshotId, SnapshotPages>;
   Cache newer_ CURVEFS_GUARDED_BY(mu_), older_ CURVEFS_GUARDED_BY(mu_);
   size_t newer_bytes_ CURVEFS_GUARDED_BY(mu_) = 0, older_bytes_ CURVEFS_GUARDED_BY(mu_) = 0;
-  // See ReadSnapshotRequest.proof. Empty unless the token is for a directory.
-  absl::flat_hash_map<std::pair<SnapshotId, uint64_t>, proto::SubtreeProof> proofs_ CURVEFS_GUARDED_BY(mu_);
+  // See ReadSnapshotRequest.proof. Empty unless the token is for a directory. Two generations, as for the
+  // pages.
+  using Proofs = absl::flat_hash_map<std::pair<SnapshotId, uint64_t>, proto::SubtreeProof>;
+  Proofs proofs_ CURVEFS_GUARDED_BY(mu_), older_proofs_ CURVEFS_GUARDED_BY(mu_);
   MetadataBudget::Account account_{client_.budget(), mu_, std::bind_front(&SnapshotReader::DropPages, this)};
 };
 
