@@ -50,8 +50,8 @@ struct DiskCacheOptions {
   uint64_t size_bytes = uint64_t{100} << 30;  // The limit for all disks together.
   double free_space_ratio = 0.1;              // The fraction of each disk that the cache leaves free.
   bool writeback = false;
-  // The cache serves a cache group. It then prefers whole packs, and waits for its disks before it skips a
-  // fill.
+  // The cache serves a cache group. It then prefers whole packs, and a download waits for its disks before it
+  // skips a fill.
   bool serves_group = false;
   bool read_only = false;       // Do not change the disks, and upload nothing. For fsck.
   bool pending_only = false;    // Read only pending uploads from the disks, and cache nothing. For fsck.

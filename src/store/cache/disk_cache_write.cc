@@ -97,7 +97,7 @@ Result<uint32_t> DiskCacheStore::Put(const ObjectName& name, const BufferList& d
   if (!stored) {
     ASSIGN_OR_RETURN(stored, inner_->Put(name, data));
   }
-  fills_->Add(name, *stored, data);
+  fills_->Add(name, *stored, data, /*may_wait=*/false);  // A slow cache disk must not delay a writer.
   return *stored;
 }
 

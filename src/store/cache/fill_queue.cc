@@ -11,13 +11,13 @@ FillQueue::~FillQueue() {
   stop_ = true;
 }
 
-void FillQueue::Add(const ObjectName& name, uint32_t digest, BufferList data) {
+void FillQueue::Add(const ObjectName& name, uint32_t digest, BufferList data, bool may_wait) {
   constexpr size_t kMaxBytes = 64 << 20, kMaxObjects = 512;
   const SteadyTime until = Clock::System().Steady() + std::chrono::seconds(5);
   const size_t bytes = TotalSize(data);
   const MutexLock lock(mu_);
   while (!write_ || bytes_ + bytes > kMaxBytes || fills_.size() >= kMaxObjects) {
-    if (!write_ || !waits_ || stalled_) return (void)++skipped_;
+    if (!write_ || !waits_ || !may_wait || stalled_) return (void)++skipped_;
     if (!erased_.WaitUntil(mu_, until)) stalled_ = true;
   }
   if (!fills_.try_emplace(name, Fill{std::move(data), digest}).second) return;

@@ -25,7 +25,7 @@ class FillQueue {
   ~FillQueue();  // Waits for the running writes, and drops the others.
 
   // Skips the object if the queue is full.
-  void Add(const ObjectName& name, uint32_t digest, BufferList data);
+  void Add(const ObjectName& name, uint32_t digest, BufferList data, bool may_wait = true);
   bool Contains(const ObjectName& name) const;
   std::optional<BufferList> Find(const ObjectName& name, uint32_t digest) const;
   // Both wait until the object has left the queue. Cancel drops it unless its write has started.
