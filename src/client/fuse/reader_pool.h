@@ -2,17 +2,16 @@
 //
 // Waking a thread costs more than most operations, and the kernel wakes one per request if several sleep in
 // read(2). So the pool keeps as few readers as possible, initially one, and a reader polls briefly before it
-// sleeps; under load it never sleeps. A reader that is about to block leaves the pool. The most recently
-// parked worker replaces it, because its stack is still in the CPU caches. The pool grows while requests
-// queue up, and shrinks to one reader when idle. Workers start when they are needed, and exit when they have
-// been parked for a while.
+// sleeps; under load it never sleeps. A reader that is about to block leaves the pool, but wakes no thread.
+// The parked workers sleep in epoll_wait(2), which watches the device only while a reader is missing, so one
+// of them takes over if a request arrives before the reader returns. The pool grows while requests queue up,
+// and shrinks to one reader when idle. Workers start when they are needed, and exit when they have been
+// parked for a while.
 #pragma once
 
 #include <atomic>
 #include <chrono>
 #include <functional>
-#include <memory>
-#include <vector>
 
 #include "common/base/mutex.h"
 
@@ -21,15 +20,16 @@ namespace curvefs::fuse {
 // Thread-safe.
 class ReaderPool {
  public:
-  // `max_readers` must be at least 1. `need_worker` is called, without a lock, when a reader is missing and
-  // no worker is parked.
-  explicit ReaderPool(
-      int max_readers, std::function<void()> need_worker = [] {},
-      Duration park_timeout = std::chrono::seconds(10))
-      : max_readers_(max_readers), need_worker_(std::move(need_worker)), park_timeout_(park_timeout) {}
+  // `device_fd` is readable while a request is queued. `max_readers` must be at least 1. `need_worker` is
+  // called, without a lock, when a reader is missing and no worker is parked.
+  ReaderPool(
+      int device_fd, int max_readers, std::function<void()> need_worker = [] {},
+      Duration park_timeout = std::chrono::seconds(10));
+  ~ReaderPool();
 
-  // Blocks until the calling thread becomes a reader. Returns false after Stop() or `park_timeout`.
-  bool Enter();
+  // Blocks until the calling thread becomes a reader. Returns false after Stop() or `park_timeout`, or at
+  // once unless it may `park`.
+  bool Enter(bool park = true);
   // Ends the calling thread's turn as a reader, so that another worker can take over.
   void Leave();
   // Called by an idle reader. Leaves and returns true, unless it is the only reader.
@@ -40,27 +40,24 @@ class ReaderPool {
   void Stop();
   bool has_reader() const {
     MutexLock lock(mu_);
-    return readers_ > 0;
+    return readers_ > 0 || parked_ > 0;
   }
   // Returns the number of threads that are blocked in Enter().
   size_t waiting() const {
     MutexLock lock(mu_);
-    return waiting_.size();
+    return parked_;
   }
 
  private:
-  struct Waiter {
-    CondVar wake;
-    bool promoted = false;  // The thread has become a reader.
-  };
-  void FillVacancy(RelockableMutexLock& lock) CURVEFS_NO_THREAD_SAFETY_ANALYSIS;  // Releases the lock.
+  void WatchDevice(bool watch) CURVEFS_REQUIRES(mu_);
+  void FillVacancy(RelockableMutexLock& lock) CURVEFS_NO_THREAD_SAFETY_ANALYSIS;  // May release the lock.
 
-  const int max_readers_;
+  const int device_fd_, epoll_fd_, stop_fd_, max_readers_;
   const std::function<void()> need_worker_;
   const Duration park_timeout_;
   mutable Mutex mu_;
-  // A LIFO stack. It is empty while `readers_ < wanted_`.
-  std::vector<std::shared_ptr<Waiter>> waiting_ CURVEFS_GUARDED_BY(mu_);
+  size_t parked_ CURVEFS_GUARDED_BY(mu_) = 0;
+  bool watching_ CURVEFS_GUARDED_BY(mu_) = false;
   int readers_ CURVEFS_GUARDED_BY(mu_) = 0;
   int wanted_ CURVEFS_GUARDED_BY(mu_) = 1;
   bool stopped_ CURVEFS_GUARDED_BY(mu_) = false;

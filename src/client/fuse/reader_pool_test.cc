@@ -1,6 +1,8 @@
 #include "client/fuse/reader_pool.h"
 
 #include <gtest/gtest.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
 
 #include <atomic>
 #include <thread>
@@ -9,8 +11,10 @@
 namespace curvefs::fuse {
 namespace {
 
+const int kBusyDevice = ::eventfd(1, EFD_CLOEXEC);
+
 TEST(ReaderPool, SecondWorkerEntersWhenFirstLeaves) {
-  ReaderPool pool(4);
+  ReaderPool pool(kBusyDevice, 4);
   ASSERT_TRUE(pool.Enter());
   std::atomic<bool> second = false;
   std::thread other([&] {
@@ -24,7 +28,7 @@ TEST(ReaderPool, SecondWorkerEntersWhenFirstLeaves) {
 }
 
 TEST(ReaderPool, GrowsToItsLimitAndShrinksToOne) {
-  ReaderPool pool(2);
+  ReaderPool pool(kBusyDevice, 2);
   ASSERT_TRUE(pool.Enter());
   EXPECT_FALSE(pool.LeaveIfSpare());
   pool.Grow();
@@ -34,27 +38,26 @@ TEST(ReaderPool, GrowsToItsLimitAndShrinksToOne) {
   EXPECT_FALSE(pool.LeaveIfSpare());
 }
 
-TEST(ReaderPool, WakesMostRecentWaiterFirst) {
-  ReaderPool pool(1);
+TEST(ReaderPool, WakesWorkerOnlyWhenRequestArrives) {
+  const int device = ::eventfd(0, EFD_CLOEXEC);
+  ReaderPool pool(device, 1, [] { FAIL(); }, std::chrono::hours(1));
   ASSERT_TRUE(pool.Enter());
-  std::vector<int> order;  // Written by one reader at a time.
-  std::vector<std::thread> threads;
-  for (size_t i = 0; i < 4; ++i) {
-    threads.emplace_back([&pool, &order, i] {
-      EXPECT_TRUE(pool.Enter());
-      order.push_back(static_cast<int>(i));
-      pool.Leave();
-    });
-    while (pool.waiting() <= i) std::this_thread::yield();
+  std::thread other([&] { EXPECT_TRUE(pool.Enter()); });
+  while (pool.waiting() == 0) std::this_thread::yield();
+  for (int i = 0; i < 1000; ++i) {
+    pool.Leave();
+    EXPECT_TRUE(pool.Enter());
   }
   pool.Leave();
-  for (auto& t : threads) t.join();
-  EXPECT_EQ(order, (std::vector{3, 2, 1, 0}));
+  EXPECT_EQ(pool.waiting(), 1u);
+  ::eventfd_write(device, 1);
+  other.join();
+  ::close(device);
 }
 
 TEST(ReaderPool, AsksForWorkerAfterParkedOneHasTimedOut) {
   int requests = 0;
-  ReaderPool pool(1, [&] { ++requests; }, std::chrono::milliseconds(1));
+  ReaderPool pool(kBusyDevice, 1, [&] { ++requests; }, std::chrono::milliseconds(1));
   ASSERT_TRUE(pool.Enter());
   EXPECT_FALSE(pool.Enter());
   EXPECT_EQ(requests, 0);
@@ -63,7 +66,7 @@ TEST(ReaderPool, AsksForWorkerAfterParkedOneHasTimedOut) {
 }
 
 TEST(ReaderPool, StopReleasesAllWaiters) {
-  ReaderPool pool(1);
+  ReaderPool pool(kBusyDevice, 1);
   ASSERT_TRUE(pool.Enter());
   std::vector<std::thread> waiting;
   for (int i = 0; i < 3; ++i) waiting.emplace_back([&] { EXPECT_FALSE(pool.Enter()); });

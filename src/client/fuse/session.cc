@@ -52,7 +52,8 @@ Session::Session(vfs::Vfs& vfs, SessionOptions options, std::unique_ptr<Channel>
       options_(Normalize(std::move(options), channel.get())),
       channel_(std::move(channel)),
       handlers_(vfs, channel_->fd(), options_),
-      reader_pool_(std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
+      reader_pool_(channel_->fd(),
+                   std::clamp(static_cast<int>(std::thread::hardware_concurrency()), 1,
                               std::clamp(options_.workers, 1, 256)),
                    [this] { AddWorker(); }),
       workers_(kMaxWorkers),
@@ -269,7 +270,16 @@ std::optional<Status> Session::ServeRequests(const Lane& lane) {
   auto stop_reading = [&] {
     if (std::exchange(reading, false)) reader_pool_.Leave();
   };
-  BlockingHook hook(stop_reading);
+  // The process often sends its next request before the reply call returns. This worker must be a reader
+  // again by then, or that request would wake another.
+  const BlockingHook hook(stop_reading, [&, was_reading = false](bool begins) mutable {
+    if (begins) {
+      was_reading = reading;
+      stop_reading();
+    } else if (was_reading) {
+      reading = reader_pool_.Enter(/*park=*/false);
+    }
+  });
   for (Engage(); !abort_.load(std::memory_order_relaxed); YieldIfPaused()) {
     int fd = lane.fd;
     bool was_queued = false;
@@ -279,7 +289,6 @@ std::optional<Status> Session::ServeRequests(const Lane& lane) {
     if (n == 0 || (n < 0 && IsDisconnect(errno))) break;
     if (n < 0) return FromErrno(errno, "read a request from /dev/fuse");
     if (lane.nonblocking_fd < 0) stop_reading();
-    hook.SetAwaited(was_queued);
     if (!was_queued && has_backlog_) has_backlog_ = false;
     Request request{.in_backlog = has_backlog_};
     Status decoded = DecodeRequest(workspace.buffer.message(), agreed_.dialect, &request);

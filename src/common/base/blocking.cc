@@ -13,12 +13,16 @@ void AboutToBlock() {
   if (current_hook != nullptr) current_hook->hook_();
 }
 
-bool MayWaitBriefly() {
-  return current_hook == nullptr || !current_hook->awaited_;
+NetworkWait::NetworkWait() {
+  (current_hook != nullptr && current_hook->on_wait_) ? current_hook->on_wait_(true) : AboutToBlock();
 }
 
-BlockingHook::BlockingHook(std::function<void()> hook)
-    : hook_(std::move(hook)), outer_(std::exchange(current_hook, this)) {}
+NetworkWait::~NetworkWait() {
+  if (current_hook != nullptr && current_hook->on_wait_) current_hook->on_wait_(false);
+}
+
+BlockingHook::BlockingHook(std::function<void()> hook, std::function<void(bool)> on_wait)
+    : hook_(std::move(hook)), on_wait_(std::move(on_wait)), outer_(std::exchange(current_hook, this)) {}
 
 BlockingHook::~BlockingHook() {
   current_hook = outer_;

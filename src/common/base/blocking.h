@@ -14,10 +14,14 @@ namespace curvefs {
 // Calls the current thread's hook, if it has one. The caller must not hold a lock that the hook needs.
 void AboutToBlock();
 
-// Returns true if no request is known to be queued behind the current thread. The thread may then wait for up
-// to kBriefWait, which is less than the cost of waking another thread, before it calls AboutToBlock.
-bool MayWaitBriefly();
-inline constexpr Duration kBriefWait = std::chrono::microseconds(150);
+// Like AboutToBlock, for a wait that ends with this object. The thread may then resume its role in the pool.
+// Must not nest.
+class [[nodiscard]] NetworkWait {
+ public:
+  NetworkWait();
+  ~NetworkWait();
+  NetworkWait(const NetworkWait&) = delete;
+};
 
 // A MutexLock for a mutex that can be held for a long time. Calls AboutToBlock if the mutex is contended.
 class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] BlockingLock {
@@ -36,22 +40,21 @@ class CURVEFS_SCOPED_CAPABILITY [[nodiscard]] BlockingLock {
 };
 
 // Installs `hook` for the current thread until the object is destroyed. Hooks nest; the innermost one
-// applies.
+// applies. `on_wait`, if it is set, replaces `hook` for a NetworkWait, and runs at both its beginning and its
+// end.
 class BlockingHook {
  public:
-  explicit BlockingHook(std::function<void()> hook);
+  explicit BlockingHook(std::function<void()> hook, std::function<void(bool begins)> on_wait = nullptr);
   ~BlockingHook();
   BlockingHook(const BlockingHook&) = delete;
   BlockingHook& operator=(const BlockingHook&) = delete;
-  // Records whether other requests are waiting for this thread; see MayWaitBriefly.
-  void SetAwaited(bool awaited) { awaited_ = awaited; }
 
  private:
   friend void AboutToBlock();
-  friend bool MayWaitBriefly();
+  friend class NetworkWait;
   std::function<void()> hook_;
+  std::function<void(bool)> on_wait_;
   BlockingHook* outer_;
-  bool awaited_ = false;
 };
 
 }  // namespace curvefs

@@ -60,28 +60,19 @@ class ClientLoop {
 
   // Runs `start` on the loop, and returns after Finish has been called there.
   void Await(Waiter& waiter, Loop::Task start) {
+    const NetworkWait wait;
     RelockableMutexLock lock(mu_);
     waiter.drives = TryDrive();
     if (!waiter.drives) waiters_.push_back(&waiter);
     lock.Unlock();
     loop_.Post(std::move(start));
     lock.Lock();
-    const SteadyTime brief_deadline = Clock::System().Steady() + kBriefWait;
-    while (!waiter.done && !waiter.drives && waiter.wake.WaitUntil(mu_, brief_deadline)) {
-    }
-    if (!waiter.done && !waiter.drives) {
-      lock.Unlock();
-      AboutToBlock();
-      lock.Lock();
-    }
     while (!waiter.done && !waiter.drives) waiter.wake.Wait(mu_);
     if (!waiter.drives) return;
     lock.Unlock();
     // Only a handler on this thread sets the flag now, so reading it needs no lock.
     const auto done = [&] { return waiter.done; };
-    while (!loop_.RunUntil(done, kBriefWait)) {
-      AboutToBlock();
-      if (loop_.RunUntil(done, std::chrono::hours(24))) break;
+    while (!loop_.RunUntil(done, std::chrono::hours(24))) {
     }
     StopDriving();
   }

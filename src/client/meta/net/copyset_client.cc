@@ -188,6 +188,7 @@ void CopysetClient::ReleaseSequence(const Ticket& ticket) {
 // The copyset's membership may have changed. A newly discovered server is tried next.
 Status CopysetClient::RefreshServers() {
   if (!options_.find_servers || refreshing_.exchange(true)) return {};
+  AboutToBlock();
   Status status;
   if (Clock::System().Steady() - refreshed_at_ >= kMinRefreshInterval) {
     refreshed_at_ = Clock::System().Steady();
@@ -217,7 +218,6 @@ bool CopysetClient::RecallHasTimedOut(Duration waited) {
 
 CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::string& bytes,
                                               Duration timeout) {
-  if (!MayWaitBriefly()) AboutToBlock();  // Lets another thread serve other requests.
   WaitScope wait(WaitKind::kMetadata);
   calls_.fetch_add(1, std::memory_order_relaxed);
   const SteadyTime begin = Clock::System().Steady();

@@ -55,14 +55,8 @@ TEST(CopysetClient, CallsBlockingHookBeforeWaiting) {
   auto client = OpenClient({server.address()});
   int hook_calls = 0;
   BlockingHook hook([&] { ++hook_calls; });
-  hook.SetAwaited(true);
   ASSERT_TRUE(Create(*client));
   EXPECT_GE(hook_calls, 1);
-  hook.SetAwaited(false);
-  hook_calls = 0;
-  server.Script({""});  // No reply.
-  ASSERT_TRUE(Create(*client));
-  EXPECT_GE(hook_calls, 1) << "a retry is a long wait";
 }
 
 TEST(CopysetClient, RetriesWithSameSequenceNumber) {
