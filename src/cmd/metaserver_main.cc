@@ -13,6 +13,7 @@
 #include "cmd/offline.h"
 #include "cmd/server_program.h"
 #include "common/base/log.h"
+#include "common/base/timer_slack.h"
 #include "common/config/exit_code.h"
 #include "common/config/server_commands.h"
 #include "common/config/values.h"
@@ -222,11 +223,19 @@ Result<int> RunMetaserver(const config::MetaserverArguments& args) {
   return config::ReportStatus("metaserver", RunServer(options, [&] { return ServeMetaserver(options); }));
 }
 
+// After each call into Go, the runtime's monitor thread wakes every 20 microseconds, which caused half of a
+// metaserver's context switches. It has little to do here, so it inherits a large timer slack from this
+// function, which runs before the runtime starts. main() and the event loops restore the default.
+[[gnu::constructor(101)]] void RelaxTimersOfGoRuntime() {
+  SetTimerSlack(std::chrono::milliseconds(4));
+}
+
 }  // namespace
 }  // namespace curvefs::cmd
 
 int main(int argc, char** argv) {
   using namespace curvefs;
+  SetTimerSlack(kDefaultTimerSlack);
   config::MetaserverArguments args;
   config::Command command("metaserver", config::kMetaserverSummary);
   config::DeclareMetaserverCommand(command, &args);
