@@ -246,7 +246,7 @@ std::optional<std::string> FindObject(const std::string& key) {
 }
 
 SIM_REPLACE_SYMBOL(
-    "_ZN7curvefs6object15OpenBlockDeviceERKNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEEb",
+    "_ZN7curvefs5store15OpenBlockDeviceERKNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEEb",
     Result<std::unique_ptr<store::BlockDevice>>, open_device, const std::string&, bool) {
   return std::make_unique<SimulatedDevice>();
 }
