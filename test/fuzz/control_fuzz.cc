@@ -2,7 +2,7 @@
 
 #include "client/assembly/support_test.h"
 #include "client/commands/control_commands.h"
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "common/base/status.h"
 #include "test/fuzz/fuzzer.h"
 #include "test/support/sim_disk.h"

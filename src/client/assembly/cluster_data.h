@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "client/assembly/data_stack.h"
-#include "client/assembly/objects.h"
+#include "client/stores/objects.h"
 #include "common/base/disk.h"
 #include "common/base/status.h"
 #include "meta/proto/backup.pb.h"

@@ -1,5 +1,5 @@
 // Access to the store generation of a cluster file system, which is stored in the copyset that holds the root
-// directory. See client/assembly/store_ownership.h.
+// directory. See client/stores/store_ownership.h.
 #pragma once
 
 #include <cstdint>
@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "client/assembly/store_ownership.h"
+#include "client/stores/store_ownership.h"
 #include "common/base/ids.h"
 #include "common/base/status.h"
 #include "common/net/hello.h"

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "client/assembly/backend.h"
-#include "client/commands/control_commands.h"
 #include "client/features/buckets/buckets.h"
 #include "client/features/cache_group/cache_group.h"
 #include "client/features/snapshots/snapshot_meta.h"
@@ -151,9 +150,12 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   meta_ = std::make_unique<client::SnapshotMeta>(backend_->meta(), backend_->snapshots());
   meta_->RestoreParts(options.snapshot_parts, options.on_snapshot_part);
   if (!options.snapshot.empty()) RETURN_IF_ERROR(meta_->MountSnapshot(options.snapshot));
-  options.vfs.control = [this](const std::string& request, vfs::ControlReply& reply) {
-    ServeControlRequest(request, reply, std::bind_front(&RunControlCommand, std::ref(*this)));
-  };
+  if (options.run_command) {
+    options.vfs.control = [this, run = options.run_command](const std::string& request,
+                                                            vfs::ControlReply& reply) {
+      ServeControlRequest(request, reply, std::bind_front(run, std::ref(*this)));
+    };
+  }
   options.vfs.control_uid = ::geteuid();
   if (stack_.cache != nullptr) options.vfs.lost_objects = [cache = stack_.cache] { return cache->lost(); };
 

@@ -13,12 +13,12 @@
 
 #include "client/assembly/data_stack.h"
 #include "client/assembly/mount_meters.h"
-#include "client/assembly/objects.h"
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "client/data/data_cache.h"
 #include "client/local_state/fs_dir.h"
 #include "client/meta/meta_client.h"
 #include "client/meta/predecessor.h"
+#include "client/stores/objects.h"
 #include "client/vfs/vfs.h"
 #include "common/base/clock.h"
 #include "common/base/disk.h"
@@ -41,6 +41,7 @@ namespace curvefs::fs {
 class TrashLoop;
 class Backend;
 class Buckets;
+class FileSystem;
 class SnapshotService;
 
 struct FileSystemOptions {
@@ -91,6 +92,8 @@ struct FileSystemOptions {
   std::string subdir;    // The path of the top directory. It cannot lead out of the directory of a token.
   std::string snapshot;  // If not empty, this snapshot is opened, read-only, instead of the live file system.
   meta::Squash squash;   // A token can add to this; see FileSystem::squash().
+  // Executes the requests to .curvefs.control, like RunControlCommand. If null, that file does not exist.
+  std::function<Result<ControlFields>(FileSystem&, const ControlRequest&, ControlProgress&)> run_command;
   // Called periodically while Shutdown waits for pending uploads. May be null.
   UploadProgress on_pending_uploads;
   // Returns whether the kernel has marked the superblock read-only. May be null, and runs on any thread.

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <vector>
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 
 namespace curvefs::fs {
 

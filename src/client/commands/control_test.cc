@@ -44,7 +44,7 @@ class ControlTest : public testing::Test {
  protected:
   void SetUp() override { OpenAt(""); }
   void OpenAt(const std::string& subdir) {
-    FileSystemOptions options;
+    FileSystemOptions options{.run_command = &RunControlCommand};
     options.subdir = subdir;
     options.standalone.seed = 1;
     options.standalone.copyset.background = false;

@@ -1,7 +1,7 @@
 // The control command "trace", which streams a mount's operations with their paths and processes.
 #pragma once
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "client/meta/meta_client.h"
 #include "client/vfs/operation_monitor.h"
 

@@ -2,7 +2,7 @@
 // cached, or evicts them.
 #pragma once
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "client/meta/meta_client.h"
 #include "common/base/status.h"
 #include "store/cache/warmable.h"

@@ -49,7 +49,7 @@ struct FsDescription {
   StoreUrl url;
   store::Compression compress = store::Compression::kNone;
   std::string wrapped_key;        // Empty if the file system is not encrypted (store/codec/data_key.h).
-  uint64_t store_generation = 0;  // See client/assembly/store_ownership.h.
+  uint64_t store_generation = 0;  // See client/stores/store_ownership.h.
   std::string directory_id;       // The DirectoryId of the original directory, to detect copies.
   // kCreating: the initial metadata is not durable yet, and the next mount creates it again. kLoading:
   // `curvefs load` has not finished.

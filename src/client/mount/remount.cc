@@ -13,7 +13,7 @@
 #include <set>
 #include <sstream>
 
-#include "client/commands/control_client.h"
+#include "client/control/control_client.h"
 #include "client/fuse/channel.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"

@@ -11,6 +11,7 @@
 #include <random>
 
 #include "client/assembly/cluster_data.h"
+#include "client/commands/control_commands.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"
 #include "client/meta/mds/invitation.h"
@@ -248,7 +249,7 @@ void MakePathsAbsolute(MountRequest* request) {
 
 fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string client_id) {
   const config::MountConfig& c = r.config;
-  fs::FileSystemOptions o;
+  fs::FileSystemOptions o{.run_command = &fs::RunControlCommand};
   if (r.is_cluster()) {
     o.cluster.name = c.cluster;
     o.cluster.tls = c.tls();

@@ -8,7 +8,7 @@
 //
 // While the command runs, reads periodically return an empty line, so that the tool can handle signals.
 // Closing the file cancels the command. The ControlService defines the format of requests and replies (see
-// client/commands/control_server.h).
+// client/control/control_server.h).
 #pragma once
 
 #include <sys/ioctl.h>

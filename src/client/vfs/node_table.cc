@@ -1,5 +1,7 @@
 #include "client/vfs/node_table.h"
 
+#include <absl/container/flat_hash_set.h>
+
 #include <algorithm>
 
 #include "common/base/injected_bug.h"
@@ -323,6 +325,9 @@ std::vector<NodeRef> NodeTable::ListLost() {
     if (!node->listed_as_lost_ && excess > 0) --excess;
     return !node->listed_as_lost_;
   });
+  absl::flat_hash_set<InodeId> listed;
+  for (const NodeRef& node : nodes) listed.insert(node->id);
+  std::erase_if(lost_names_, [&](const auto& name) { return !listed.contains(name.second); });
   return nodes;
 }
 

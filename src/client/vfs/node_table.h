@@ -115,7 +115,8 @@ class NodeTable {
   // the error. For kSyncOnly, the heir is a directory, and takes over the lost names in the old one. If the
   // old inode is `gone`, its loss is superseded.
   void PassOnName(const LostName& lost, bool gone, InodeId heir, std::optional<Loss::Kind> kind);
-  // Returns the nodes that have a loss, oldest first.
+  // Returns the nodes that have a loss, oldest first. Also forgets the losses that have been superseded, and
+  // the oldest reported ones beyond a limit.
   std::vector<NodeRef> ListLost();
   bool has_losses() const { return has_losses_; }
   uint64_t loss_count() const { return loss_count_; }  // Rises with each loss.

@@ -157,6 +157,16 @@ TEST_F(NodeTest, FileThatContinuesALostOneInheritsTheLoss) {
   }
 }
 
+TEST_F(NodeTest, LostNameIsForgottenWithItsLoss) {
+  nodes_->NoteChange(kInode, {.data = true, .parent = kDir, .name = "log"});
+  Lose();
+  (void)nodes_->ListLost();
+  EXPECT_TRUE(nodes_->HasLostNames());
+  Get()->Supersede();
+  (void)nodes_->ListLost();
+  EXPECT_FALSE(nodes_->HasLostNames());
+}
+
 TEST_F(NodeTest, SyncCoversOnlyTheChangesBeforeIt) {
   nodes_->NoteChange(kInode, {.data = true});
   const uint64_t ticket = Get()->BeginSync();

@@ -19,7 +19,7 @@ namespace curvefs::store {
 struct VolumeSuperblock {
   std::string uuid;  // Of the file system, in text form.
   std::string name;
-  // The owner among the copies of the metadata; see client/assembly/store_ownership.h.
+  // The owner among the copies of the metadata; see client/stores/store_ownership.h.
   uint64_t generation = 0;
   std::vector<std::string> directories;
 };

@@ -20,7 +20,7 @@
 #include <thread>
 
 #include "client/assembly/mount_meters.h"
-#include "client/commands/control_client.h"
+#include "client/control/control_client.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"
 #include "client/vfs/virtual_names.h"

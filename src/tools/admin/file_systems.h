@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "client/assembly/data_stack.h"
-#include "client/assembly/objects.h"
+#include "client/stores/objects.h"
 #include "common/base/status.h"
 #include "meta/proto/backup.pb.h"
 #include "meta/proto/mds.pb.h"

@@ -6,9 +6,9 @@
 #include <string>
 
 #include "client/assembly/data_stack.h"
-#include "client/assembly/objects.h"
 #include "client/features/backup/backup.h"
 #include "client/features/buckets/foreign_check.h"
+#include "client/stores/objects.h"
 #include "common/base/disk.h"
 #include "meta/kv/write_batch.h"
 

@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "tools/backup/import.h"
 #include "tools/cli/commands.h"
 

@@ -13,8 +13,8 @@
 #include <span>
 #include <vector>
 
-#include "client/commands/control_client.h"
 #include "client/commands/control_commands.h"
+#include "client/control/control_client.h"
 #include "client/library/client_registry.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/format.h"

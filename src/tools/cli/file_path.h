@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "common/base/status.h"
 #include "curvefs/curvefs.h"
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "client/commands/control_client.h"
+#include "client/control/control_client.h"
 #include "client/local_state/fs_dir.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"

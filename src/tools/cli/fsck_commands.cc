@@ -11,9 +11,9 @@
 #include <iostream>
 #include <memory>
 
-#include "client/assembly/objects.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"
+#include "client/stores/objects.h"
 #include "common/base/private_path.h"
 #include "common/config/values.h"
 #include "tools/backup/dump.h"

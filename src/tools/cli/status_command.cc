@@ -2,7 +2,7 @@
 #include <algorithm>
 #include <memory>
 
-#include "client/commands/control_client.h"
+#include "client/control/control_client.h"
 #include "tools/admin/doctor.h"
 #include "tools/admin/json.h"
 #include "tools/cli/commands.h"

@@ -1,6 +1,6 @@
 #include "tools/fsck/offline.h"
 
-#include "client/assembly/objects.h"
+#include "client/stores/objects.h"
 
 namespace curvefs::tools {
 

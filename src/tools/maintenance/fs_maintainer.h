@@ -14,12 +14,12 @@
 #include <string>
 #include <vector>
 
-#include "client/assembly/objects.h"
 #include "client/data/data_cache.h"
 #include "client/features/trash/trash_expiry.h"
 #include "client/features/volumes/space_manager.h"
 #include "client/meta/cluster_meta.h"
 #include "client/meta/freed_objects.h"
+#include "client/stores/objects.h"
 #include "meta/proto/mds.pb.h"
 #include "tools/admin/cluster.h"
 

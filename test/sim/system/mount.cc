@@ -3,6 +3,7 @@
 #include <absl/strings/str_split.h>
 #include <sys/mman.h>
 
+#include "client/commands/control_commands.h"
 #include "client/meta/request_context.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
@@ -110,7 +111,7 @@ Mount::Mount(const std::string& name, const Deployment& deployment) : Host(name)
 
 fs::FileSystemOptions Mount::ChooseOptions() const {
   Scenario& s = scenario();
-  fs::FileSystemOptions options{.stack = deployment_.codecs};
+  fs::FileSystemOptions options{.stack = deployment_.codecs, .run_command = &fs::RunControlCommand};
   if (deployment_.servers.empty()) {
     options.objects = deployment_.store;
     options.vfs.trash = s.trash();

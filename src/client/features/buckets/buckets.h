@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "client/assembly/objects.h"
 #include "client/features/snapshots/snapshot_client.h"
+#include "client/stores/objects.h"
 #include "common/base/foreign_object.h"
 #include "common/base/gcm.h"
 #include "common/base/mutex.h"

@@ -7,6 +7,12 @@
 #include "common/base/inode_number.h"
 
 namespace curvefs::client {
+namespace {
+
+// The calls in progress can add more, for which the range of partition ids has ample space.
+constexpr size_t kMaxSnapshotParts = 1 << 19;
+
+}  // namespace
 
 void SnapshotMeta::RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part) {
   for (const auto& [snapshot, partition] : parts) (void)Present(snapshot, MakeInodeId(partition, 1));
@@ -119,6 +125,11 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
     return Fail(IsSnapshotInode(op.routing_inode()) ? Code::kReadOnly : Code::kCrossDevice);
   } else {
     if (IsTrashInode(op.routing_inode())) return trash_.Read(op);
+    if (std::is_same_v<Op, meta::LookupOp> || std::is_same_v<Op, meta::ReadDirOp>) {
+      const MutexLock lock(mu_);
+      if (parts_.size() >= kMaxSnapshotParts)
+        return Fail(Code::kNoMemory, "this mount has no inode numbers left for snapshots; mount it again");
+    }
     if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op);
     ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.routing_inode()));
     Op real = op;

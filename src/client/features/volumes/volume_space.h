@@ -3,9 +3,9 @@
 
 #include <memory>
 
-#include "client/assembly/objects.h"
 #include "client/features/volumes/space_manager.h"
 #include "client/meta/cluster_meta.h"
+#include "client/stores/objects.h"
 #include "common/base/status.h"
 #include "meta/copyset/standalone_store.h"
 #include "meta/proto/mds.pb.h"

@@ -1,4 +1,4 @@
-#include "client/features/buckets/export_target.h"
+#include "client/commands/buckets/export_target.h"
 
 #include <absl/strings/str_split.h>
 

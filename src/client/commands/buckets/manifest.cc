@@ -1,4 +1,4 @@
-#include "client/features/buckets/manifest.h"
+#include "client/commands/buckets/manifest.h"
 
 #include "common/base/format.h"
 #include "common/base/printable.h"

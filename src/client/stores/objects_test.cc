@@ -1,5 +1,5 @@
 // Tests of a standalone file system whose data is in S3.
-#include "client/assembly/objects.h"
+#include "client/stores/objects.h"
 
 #include <fcntl.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "client/assembly/objects.h"
+#include "client/stores/objects.h"
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/str_replace.h>

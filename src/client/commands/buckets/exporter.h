@@ -2,7 +2,7 @@
 #pragma once
 
 #include "client/assembly/file_system.h"
-#include "client/features/buckets/key_names.h"
+#include "client/commands/buckets/key_names.h"
 #include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::fs {

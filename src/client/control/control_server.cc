@@ -1,4 +1,4 @@
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 
 #include <algorithm>
 #include <type_traits>

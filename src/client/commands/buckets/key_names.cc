@@ -1,4 +1,4 @@
-#include "client/features/buckets/key_names.h"
+#include "client/commands/buckets/key_names.h"
 
 #include <fnmatch.h>
 

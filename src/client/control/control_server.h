@@ -1,5 +1,5 @@
 // The protocol for commands that tools send to a mount process. client/vfs/control.h is the
-// transport, client/commands/control_commands.h has the commands, and client/commands/control_client.h is
+// transport, client/commands/control_commands.h has the commands, and client/control/control_client.h is
 // the client.
 //
 // A request is one line of JSON, {"command": NAME, "arguments": {...}}. An argument is an unsigned number, a

@@ -6,10 +6,10 @@
 #include <string>
 #include <vector>
 
+#include "client/commands/buckets/key_names.h"
+#include "client/commands/buckets/manifest.h"
+#include "client/commands/buckets/transfer.h"
 #include "client/features/buckets/buckets.h"
-#include "client/features/buckets/key_names.h"
-#include "client/features/buckets/manifest.h"
-#include "client/features/buckets/transfer.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "client/commands/control_client.h"
+#include "client/control/control_client.h"
 
 #include <absl/cleanup/cleanup.h>
 #include <fcntl.h>

@@ -1,10 +1,10 @@
 // Lets a tool send commands to a mount process through the control file of the mount. See
-// client/vfs/control.h for the transport and client/commands/control_server.h for the protocol.
+// client/vfs/control.h for the transport and client/control/control_server.h for the protocol.
 #pragma once
 
 #include <string>
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "common/base/status.h"
 
 namespace curvefs::fs {

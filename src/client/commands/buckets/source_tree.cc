@@ -1,4 +1,4 @@
-#include "client/features/buckets/source_tree.h"
+#include "client/commands/buckets/source_tree.h"
 
 #include <algorithm>
 

@@ -1,13 +1,13 @@
-#include "client/features/buckets/importer.h"
+#include "client/commands/buckets/importer.h"
 
 #include <unistd.h>
 
 #include <deque>
 #include <set>
 
-#include "client/features/buckets/imported_links.h"
-#include "client/features/buckets/imported_xattrs.h"
-#include "client/features/buckets/source_tree.h"
+#include "client/commands/buckets/imported_links.h"
+#include "client/commands/buckets/imported_xattrs.h"
+#include "client/commands/buckets/source_tree.h"
 #include "client/features/snapshots/snapshot_service.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"

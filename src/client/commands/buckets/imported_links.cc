@@ -1,4 +1,4 @@
-#include "client/features/buckets/imported_links.h"
+#include "client/commands/buckets/imported_links.h"
 
 #include <absl/strings/str_split.h>
 

@@ -6,7 +6,7 @@
 #include <map>
 #include <string>
 
-#include "client/commands/control_server.h"
+#include "client/control/control_server.h"
 #include "client/data/parallel_loop.h"
 #include "common/base/cancellation.h"
 

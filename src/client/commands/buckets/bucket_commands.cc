@@ -2,9 +2,9 @@
 // separated by zero bytes.
 #include <absl/strings/str_split.h>
 
+#include "client/commands/buckets/exporter.h"
+#include "client/commands/buckets/importer.h"
 #include "client/commands/control_commands.h"
-#include "client/features/buckets/exporter.h"
-#include "client/features/buckets/importer.h"
 #include "client/features/trash/trash_view.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"

@@ -7,8 +7,8 @@
 #include <optional>
 #include <string>
 
+#include "client/commands/buckets/manifest.h"
 #include "client/features/buckets/buckets.h"
-#include "client/features/buckets/manifest.h"
 
 namespace curvefs::fs {
 

@@ -1,4 +1,4 @@
-#include "client/assembly/store_ownership.h"
+#include "client/stores/store_ownership.h"
 
 #include <algorithm>
 #include <random>

@@ -12,8 +12,8 @@
 #include <string>
 #include <vector>
 
-#include "client/features/buckets/importer.h"
-#include "client/features/buckets/source_tree.h"
+#include "client/commands/buckets/importer.h"
+#include "client/commands/buckets/source_tree.h"
 
 namespace curvefs::fs {
 

@@ -1,10 +1,10 @@
-#include "client/features/buckets/exporter.h"
+#include "client/commands/buckets/exporter.h"
 
 #include <set>
 #include <sstream>
 
-#include "client/features/buckets/export_target.h"
-#include "client/features/buckets/transfer.h"
+#include "client/commands/buckets/export_target.h"
+#include "client/commands/buckets/transfer.h"
 #include "client/features/snapshots/snapshot_meta.h"
 #include "client/features/snapshots/snapshot_service.h"
 #include "common/base/format.h"

@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "client/assembly/store_ownership.h"
 #include "client/data/data_cache.h"
 #include "client/local_state/fs_dir.h"
+#include "client/stores/store_ownership.h"
 #include "common/base/clock.h"
 #include "common/base/disk.h"
 #include "common/base/status.h"

@@ -1,4 +1,4 @@
-#include "client/features/buckets/transfer.h"
+#include "client/commands/buckets/transfer.h"
 
 #include "common/base/format.h"
 
