@@ -51,7 +51,7 @@ TEST_F(LargeFiles, ReadsAndCompactsChunkWithMoreInlineDataThanOneFrame) {
   ASSERT_TRUE(compacted.ok()) << compacted.ToString();
   const auto after = meta->GetChunkRecords(file, 0, kChunkSize);
   EXPECT_TRUE(after && std::ranges::all_of(*after, &meta::ChunkRecord::in_object));
-  const auto read = vfs.Read(file, 0, 0, kRecords * kLen);
+  const auto read = vfs.Read(file, 0, 0, kRecords * kLen, /*fills_pages=*/false);
   ASSERT_TRUE(read.has_value());
   std::string content(TotalSize(*read), '\0');
   CopyOut(*read, content.data());
