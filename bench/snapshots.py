@@ -6,10 +6,12 @@ import itertools
 import json
 import multiprocessing
 import os
+import random
 import statistics
 import subprocess
 import tempfile
 import time
+from datetime import datetime
 from pathlib import Path
 
 SEED_DIRECTORIES, FILES_PER_DIRECTORY = 20, 1000
@@ -29,17 +31,25 @@ def report(name, value):
     print(f"| {name} | {value} |", flush=True)
 
 
-def mount(name):
+def start_s3(*s3_options):
+    """Returns the options that select a new server."""
+    server = subprocess.Popen([Path(options.curvefs).parent / "test/support/s3_test_server", "--secret-key",
+                               os.environ["AWS_SECRET_ACCESS_KEY"], *map(str, s3_options)], stdout=subprocess.PIPE, text=True)
+    cleanup.callback(server.kill)
+    return ["--s3-endpoint", server.stdout.readline().strip()]
+
+
+def mount(name, s3=()):
     """Creates and mounts a file system. Returns the mount point and the URL of the data store."""
-    path, store = base / f"{name}.mount", base / name
+    path, store = base / f"{name}.mount", f"s3://bucket/{name}" if s3 else f"dir:{base / name}"
     path.mkdir()
     if options.standalone:
-        curvefs("mount", "--standalone", store, path)
+        curvefs("mount", "--standalone", base / name, path, *(["--data", store, *s3] if s3 else []))
     else:
-        curvefs("fs", "create", name, "--data", f"dir:{store}", "--partitions", options.partitions, "--mds", mds)
-        curvefs("mount", f"mds://{mds}/{name}", path)
+        curvefs("fs", "create", name, "--data", store, *s3, "--partitions", options.partitions)
+        curvefs("mount", name, path)
     cleanup.callback(curvefs, "umount", path)
-    return path, f"dir:{store}"
+    return path, store
 
 
 def write_tree(top):
@@ -83,8 +93,99 @@ def measure_creation(root, files):
         report(f"{name}, {files:,} files", f"{1000 * statistics.median(values):.0f} ms (max {1000 * max(values):.0f})")
 
 
-def main():
-    (root, store), (plain, _) = mount("bench"), mount("plain")
+def clone_seed(root):
+    """Fills the file system with clones of the tree "seed"."""
+    seed = SEED_DIRECTORIES * FILES_PER_DIRECTORY
+    copies = options.files // seed - 1
+    seconds = sum(timed("clone", root / "seed", root / f"copy{i}") for i in range(copies))
+    report("Clone", f"{copies * seed / seconds:,.0f} files/s")
+
+
+def change_files(root, count=100):
+    trees = [path for path in root.iterdir() if path.name.startswith(("seed", "copy"))]
+    for _ in range(count):
+        path = random.choice(trees) / f"d{random.randrange(SEED_DIRECTORIES)}/file{random.randrange(FILES_PER_DIRECTORY):06}"
+        path.write_bytes(os.urandom(100))
+    subprocess.run(["sync", root], check=True)
+
+
+def run_writer(root, seconds):
+    """Rewrites, creates and deletes files. Returns the calls per second, and the longest call."""
+    directory, start, slowest = Path(tempfile.mkdtemp(dir=root)), time.monotonic(), 0
+    for i in itertools.count():
+        for call in (lambda: (directory / str(i)).write_bytes(b"x" * 100), lambda: i < 1000 or (directory / str(i - 1000)).unlink(),
+                     lambda: (root / f"seed/d{i % SEED_DIRECTORIES}/file{i // 20 % FILES_PER_DIRECTORY:06}").write_bytes(b"y" * 100)):
+            before = time.monotonic()
+            call()
+            slowest = max(slowest, time.monotonic() - before)
+        if before > start + seconds:
+            return 3 * i / (time.monotonic() - start), slowest
+
+
+def newest_backup(*store):
+    """Returns the time of the newest complete backup, or 0."""
+    listed = subprocess.run([options.curvefs, "backup", "list", "--json", *store], capture_output=True, text=True).stdout
+    return max([0, *(datetime.fromisoformat(row["created"]).timestamp() for row in json.loads(listed or "[]") if "error" not in row)])
+
+
+def measure_ages(root, stores):
+    """Reports the highest age of the newest backup in each store, while a file of 1 MiB is written every second."""
+    while not all(newest_backup(*store) for store in stores.values()):
+        time.sleep(1)
+    ages = dict.fromkeys(stores, 0)
+    for second in range(250):
+        (root / f"age{second}").write_bytes(os.urandom(1 << 20))
+        time.sleep(1)
+        for name, store in stores.items() if second > 70 else ():
+            ages[name] = max(ages[name], time.time() - newest_backup(*store))
+    for name, age in ages.items():
+        report(f"Highest age of the newest state in the {name}", f"{age:.0f} s")
+
+
+def measure_backups():
+    s3, far_s3 = start_s3(), start_s3("--delay-ms", 20)
+    root, store = mount("bench", s3)
+    curvefs("backup", "schedule", root, "--every", "off")
+    write_tree(root / "seed")
+    clone_seed(root)
+    start, full = time.monotonic(), json.loads(curvefs("backup", "create", root, "--json"))
+    report("Full backup", f"{options.files / (time.monotonic() - start):,.0f} files/s, {full['stored_bytes'] / 1e6:.1f} MB")
+    for i in range(100):
+        change_files(root)
+        curvefs("snapshot", "create", root, f"s{i}")
+    curvefs("backup", "create", root)
+    results = []
+    for i in range(100, 105):
+        change_files(root)
+        curvefs("snapshot", "create", root, f"s{i}")
+        diff, start = timed("snapshot", "diff", root, f"s{i - 1}", f"s{i}"), time.monotonic()
+        results.append((json.loads(curvefs("backup", "create", root, "--json"))["stored_bytes"], time.monotonic() - start, diff))
+    size, backup, diff = map(statistics.median, zip(*results))
+    report("Backup after 100 changes, with 100 snapshots", f"{backup:.2f} s, {size / 1000:.0f} KB")
+    report("`snapshot diff` of the same", f"{diff:.2f} s")
+
+    for _ in range(options.deltas):
+        change_files(root)
+        curvefs("backup", "create", root)
+    target = ["--standalone", base / "restored"] if options.standalone else ["restored"]
+    report(f"Restore with {options.deltas} deltas", f"{options.files / timed('restore', '--from', store, *s3, *target):,.0f} files/s")
+
+    plain, _ = mount("plain", s3)
+    curvefs("backup", "schedule", plain, "--every", "off")
+    curvefs("backup", "schedule", root, "--every", "10s")
+    write_tree(plain / "seed")
+    (rates, pauses), (plain_rates, plain_pauses) = (zip(*runs) for runs in zip(*(
+        (run_writer(root, 30), (time.sleep(12), run_writer(plain, 30))[1]) for _ in range(3))))
+    report("Writer with a backup every 10 s, relative to none", f"{statistics.median(rates) / statistics.median(plain_rates):.2f}")
+    report("Its longest call (without backups)", f"{1000 * max(pauses):.0f} ms ({1000 * max(plain_pauses):.0f} ms)")
+
+    curvefs("backup", "schedule", root, "--every", "1m")
+    curvefs("replica", "add", root, "s3://bucket/replica", *far_s3)
+    measure_ages(root, {"data store": [store, *s3], "replica": ["s3://bucket/replica", *far_s3]})
+
+
+def measure_snapshots():
+    (root, _), (plain, _) = mount("bench"), mount("plain")
     measure_creation(root, 0)
     for path in root, plain:
         write_tree(path / "seed")
@@ -97,26 +198,24 @@ def main():
         ratios.append(rewrite_tree(plain / "seed") / rewrite_tree(root / "seed"))
     report("Rewriting files with 100 snapshots, relative to none", f"{statistics.median(ratios):.2f}")
 
-    seed = SEED_DIRECTORIES * FILES_PER_DIRECTORY
-    copies = options.files // seed - 1
-    seconds = sum(timed("clone", root / "seed", root / f"copy{i}") for i in range(copies))
-    report("Clone", f"{copies * seed / seconds:,.0f} files/s")
+    clone_seed(root)
     measure_creation(root, options.files)
-    report("Backup", f"{options.files / timed('backup', 'create', root):,.0f} files/s")
-    target = ["--standalone", base / "restored"] if options.standalone else ["--mds", mds, "restored"]
-    report("Restore", f"{options.files / timed('restore', '--from', store, *target):,.0f} files/s")
 
 
+PARTS = {"snapshots": measure_snapshots, "backups": measure_backups}
 parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("part", choices=PARTS)
+parser.add_argument("--deltas", type=int, default=1440, help="the number of deltas that the restore applies")
 parser.add_argument("--files", type=int, default=1_000_000, help="the number of files, each of 100 bytes")
 parser.add_argument("--standalone", action="store_true")
 parser.add_argument("--partitions", type=int, default=1)
 parser.add_argument("--curvefs", default=Path(__file__).resolve().parent.parent / "build/release/curvefs")
 options = parser.parse_args()
 
+os.environ.update(AWS_ACCESS_KEY_ID="TESTACCESSKEY", AWS_SECRET_ACCESS_KEY="benchmark")
 with contextlib.ExitStack() as cleanup:
     base = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="curvefs-snapshots.")))
     if not options.standalone:
-        mds = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json", base / "cluster"))["mds"]
+        os.environ["CURVEFS_MDS"] = json.loads(curvefs("cluster", "up", "--etcd", 1, "--mds", 1, "--json", base / "cluster"))["mds"]
         cleanup.callback(curvefs, "cluster", "down", base / "cluster")
-    main()
+    PARTS[options.part]()

@@ -72,6 +72,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "File system {{ $labels.fs }} is more than 90% full."
+      - alert: CurveFSBackupsLag  # Raise the limit if backups are less frequent than every five minutes.
+        expr: max by (fs) (curvefs_backup_lag_seconds) > 900 or max by (fs) (curvefs_replica_lag_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups or the replica of {{ $labels.fs }} lack changes that are 15 minutes old."
       - alert: CurveFSStoreErrors
         expr: max(curvefs_mds_mounts_with_store_errors) > 0
         for: 2m

@@ -6,7 +6,8 @@ curvefs_folder(client DIRS meta meta/cache meta/delegation meta/mds meta/net
 curvefs_folder(vfs DIRS vfs USES curvefs_client)
 curvefs_folder(fuse DIRS fuse USES curvefs_vfs)
 curvefs_folder(fs DIRS assembly commands commands/buckets control local_state stores
-  features/backup features/buckets features/cache_group features/snapshots features/trash features/volumes
+  features/backup features/buckets features/cache_group features/maintenance
+  features/snapshots features/trash features/volumes
   USES curvefs_vfs curvefs_copyset TEST_USES curvefs_tools)
 add_subdirectory(library)
 

@@ -79,6 +79,8 @@ def test_dashboards_and_alerts_with_prometheus(box, private_cluster):
     cluster, (mount_port, port) = private_cluster, system.free_ports(2)
     fs = cluster.create_fs(box, "--capacity", "10GiB")
     mount = fs.mount("--metrics", f"127.0.0.1:{mount_port}", "--cache-dir", box / "cache")
+    fs.curvefs("backup", "schedule", mount, "--every", "1m")
+    fs.curvefs("replica", "add", fs.name, f"dir:{box / 'replica'}")
     ports = {name: int(row["address"].split(":")[1]) for name, row in cluster.processes().items()}
     targets = {"curvefs-mds": [ports["mds1"] + 1], "curvefs-mount": [mount_port],
                "curvefs-metaserver": [ports[f"metaserver{n}"] + 2 for n in (1, 2, 3)]}

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.bucket import Prefix
 from harness.cluster import METASERVERS, Cluster
 from harness.sandbox import ANY_FAILURE
 from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, full, wait_until, write_synced
@@ -24,7 +25,8 @@ class Site:
         fill_tree(self.project)
         self.expected = describe_tree(self.project)
         self.env = {"PATH": f"{box.build_dir}:{os.environ['PATH']}", "FS": "home", "MNT": self.mount.path,
-                    "STORE": "s3://bucket/home", "ENDPOINT": s3.endpoint, "REGION": s3.region,
+                    "STORE": "s3://bucket/home", "SECOND": "s3://bucket/second",
+                    "ENDPOINT": s3.endpoint, "REGION": s3.region,
                     "DIR": cluster.dir / METASERVERS[0]}
 
     def runbook(self, title):
@@ -184,6 +186,19 @@ def test_the_whole_cluster(box, site, s3):
                          says="curvefs restore --from s3://bucket/home")
     restore()
     box.curvefs("umount", site.mount)
+    site.assert_intact()
+
+
+@pytest.mark.long
+def test_the_bucket(site, s3):
+    (enable, _), (promote,) = site.runbook("Prepare"), site.runbook("The bucket")
+    enable()
+    site.mount.umount()
+    wait_until(lambda: site.fs.json("replica", "status", "home")["age_seconds"] is not None, "the replica is complete")
+    first = Prefix(s3, "home")
+    for key in first.keys():
+        del first[key]
+    promote()
     site.assert_intact()
 
 

@@ -67,10 +67,12 @@ void FuzzBackup(std::string_view input) {
     manifest.add_part_digest(put(index, compress ? CompressPart(part, &manifest) : part));
   }
   put(0, manifest.SerializeAsString());
-  CURVEFS_CHECK(!fs::AuthenticateBackup(manifest, "a recovery key").ok());
+  CURVEFS_CHECK(!fs::AuthenticateBackup(manifest, {.recovery = "a recovery key"}).ok());
   const auto before = disk.Files();
   if (const auto backup = OpenBackup(disk, options))
-    CheckImport({.image = backup->image, .records = std::bind_front(&OpenedBackup::ReadRecords, &*backup)});
+    CheckImport({.image = backup->verified.reader->image(),
+                 .backup = backup->verified.reader.get(),
+                 .settings = backup->settings});
   CURVEFS_CHECK(disk.Files() == before);
 }
 const fuzz::Target kFuzzBackup("backup", 0, FuzzBackup);

@@ -37,7 +37,8 @@ class FuzzRun {
     AddAll(&CreateFs, &MountFs, &UmountFs, &GetFsInfo, &UpdateFsInfo, &DeleteFsInfo, &SetWritebackCaches,
            &AllocateS3Chunk, &CreateFsToken, &ListFsTokens, &RevokeFsToken, &SetS3Keys, &UpdateRecoveryKey,
            &CreatePool, &DeletePool, &CreateZone, &DeleteZone, &CreateServer, &DeleteServer, &JoinCluster,
-           &RetireMetaserver, &DeleteMetaserver, &CreatePartition, &ListPartition);
+           &RetireMetaserver, &DeleteMetaserver, &CreatePartition, &ListPartition, &UpdateReplica,
+           &GetBackupSettings);
   }
 
   void SendRequests() {

@@ -7,8 +7,7 @@
 #include <string>
 
 #include "client/assembly/file_system.h"
-#include "client/features/snapshots/snapshot_client.h"
-#include "meta/proto/backup.pb.h"
+#include "client/features/maintenance/maintainer.h"
 
 namespace curvefs::fs {
 
@@ -48,25 +47,23 @@ class Backend {
   virtual std::string name() const = 0;
   // The lines of .curvefs.config that describe the file system.
   virtual std::string ConfigText() const = 0;
-  // Whether this client should remove expired entries from the trash.
-  virtual bool expires_trash() const = 0;
-  // Whether a maintenance service currently does the background work instead of the mounts. Thread-safe.
-  virtual bool maintained_by_service() const { return false; }
+  // What a writable client of the whole file system should do at the moment. Thread-safe.
+  virtual Maintainer::Duties Duties(Duration trash_retention) const = 0;
   virtual client::MetaClient& meta() = 0;
   virtual client::SnapshotClient& snapshots() = 0;
   // Whether the token is for a directory.
   virtual bool confined() const { return false; }
-  // The settings that a backup records; see BackupSite::image. Thread-safe.
-  virtual proto::FsImage Image() = 0;
-  // The key that protects new backups, or an empty string. Thread-safe.
-  virtual std::string RecoveryKey() = 0;
+  // Sets the functions in `options`.
+  virtual void ConfigureBackups(BackupService::Options* options) = 0;
+  // See BackupService::PublishKey.
+  virtual bool needs_published_key() const { return false; }
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   // See FileSystem::CheckRestartable.
   virtual Status CheckRestartable(const std::string& new_token) = 0;
   // See FileSystem::EnableImports. A metaserver needs no notice.
   virtual Status EnableImports() { return {}; }
   virtual group::CacheGroup* group() { return nullptr; }  // Valid after OpenStore.
-  virtual const FsDir* dir() const { return nullptr; }
+  virtual FsDir* dir() const { return nullptr; }
   virtual metaserver::StandaloneStore* copyset() { return nullptr; }
 
   // Shutdown. The sequence may be repeated after a failure.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "client/assembly/backend.h"
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/cluster_generation.h"
 #include "client/features/cache_group/cache_group.h"
@@ -52,6 +53,7 @@ class ClusterBackend final : public Backend {
 
   Result<Store> OpenStore(const FileSystemOptions& options) override {
     tls_ = options.cluster.tls;
+    token_ = options.cluster.token;
     const FileSystemOptions::Cluster& cluster = options.cluster;
     ASSIGN_OR_RETURN(mds_, client::MdsClient::Create({.servers = source_.servers, .tls = cluster.tls}));
     auto on_refresh = [this, overrides = options.objects](const proto::FsInfo& fs) {
@@ -203,17 +205,27 @@ class ClusterBackend final : public Backend {
   std::string ConfigText() const override {
     return fmt::format("fs.place = \"{}\"\n{}", name(), config_text_);
   }
-  bool expires_trash() const override { return !session_->confined() && !session_->squash().enabled(); }
-  bool maintained_by_service() const override { return maintained_by_service_; }
+  Maintainer::Duties Duties(Duration trash_retention) const override {
+    return {scheduled_by_service_ ? Maintainer::Duties::kNone : Maintainer::Duties::kIfClaimed,
+            maintained_by_service_ ? std::nullopt : std::optional(trash_retention)};
+  }
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *snapshots_; }
   group::CacheGroup* group() override { return group_.get(); }
   bool confined() const override { return session_->confined(); }
-  proto::FsImage Image() override {
-    const MutexLock lock(mu_);
-    return image_;
+  void ConfigureBackups(BackupService::Options* options) override {
+    options->read_settings = [this]() -> Result<BackupService::Settings> {
+      auto settings = FetchBackupSettings(*mds_, fs_, token_);
+      if (settings || settings.error().code() != Code::kNotSupported) return settings;
+      BackupService::Settings known{.recovery_key = session_->recovery_key()};  // The MDS runs version 0.1.0.
+      const MutexLock lock(mu_);
+      *known.stored.mutable_image() = image_;
+      return known;
+    };
   }
-  std::string RecoveryKey() override { return session_->recovery_key(); }
+  bool needs_published_key() const override {
+    return !description_.wrapped_key.empty() && !session_->fs().require_token();
+  }
   std::vector<client::HeldLock> HeldLocks() override {
     std::vector<client::HeldLock> all;
     for (const auto& [copyset, session] : meta_->router().OpenSessions())
@@ -357,6 +369,9 @@ class ClusterBackend final : public Backend {
     image_.set_wrapped_key(session_->codes().wrapped_key());  // Only the reply to the mount request has it.
     meta_->quotas().SetLimits({fs.capacity(), fs.inodes()});
     maintained_by_service_ = !fs.maintenance().worker().empty();
+    // A service has no key for the encrypted backups of version 0.1.0.
+    scheduled_by_service_ = maintained_by_service_ && fs.maintenance().follows_schedules() &&
+                            (fs.incremental_backups() || description_.wrapped_key.empty());
     deletion_paused_ = maintained_by_service_ || confined() || !opened_->may_delete();
     // A service has no key for encrypted data.
     meta_->PauseRepacking(maintained_by_service_ && description_.wrapped_key.empty());
@@ -391,6 +406,7 @@ class ClusterBackend final : public Backend {
   const MountSource source_;
   MountMeters& meters_;
   net::TlsFiles tls_;
+  std::string token_;
   ObjectsOptions objects_options_;
   FsId fs_;
   FsDescription description_;
@@ -398,7 +414,7 @@ class ClusterBackend final : public Backend {
   std::string config_text_;
   bool read_only_ = false;
   bool endpoint_failed_ = false;  // A failed switch has been logged. Only the session thread uses this.
-  std::atomic<bool> maintained_by_service_{false}, deletion_paused_{false};
+  std::atomic<bool> maintained_by_service_{false}, scheduled_by_service_{false}, deletion_paused_{false};
 
   // The FileSystem owns these.
   const OpenedObjects* opened_ = nullptr;

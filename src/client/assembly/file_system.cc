@@ -8,12 +8,12 @@
 #include "client/assembly/backend.h"
 #include "client/features/buckets/buckets.h"
 #include "client/features/cache_group/cache_group.h"
+#include "client/features/maintenance/maintainer.h"
 #include "client/features/snapshots/snapshot_meta.h"
-#include "client/features/snapshots/snapshot_service.h"
-#include "client/features/trash/trash_expiry.h"
 #include "client/local_state/mount_source.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"
+#include "common/base/log.h"
 #include "store/foreign_store.h"
 
 namespace curvefs::fs {
@@ -168,30 +168,42 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
           ? Status(Code::kAccessDenied,
                    "snapshots and backups cover the whole file system, so they need a token for all of it")
           : Status();
-  snapshots_ = std::make_unique<SnapshotService>(
-      backend_->snapshots(), *vfs_, *uncached_store_,
-      SnapshotService::Options{writable, store.url.in_s3(), opened_.volume != nullptr, stack_.key,
-                               [this] { return backend_->Image(); },
-                               [this] { return backend_->RecoveryKey(); }, opened_.may_delete});
-  if (options.standalone.copyset.background) snapshots_->Start();
-  if (!read_only_ && backend_->expires_trash())
-    trash_ =
-        std::make_unique<TrashLoop>(*meta_, meta_->SharedClock(clock), [this]() -> std::optional<Duration> {
-          if (backend_->maintained_by_service() || vfs_->admin().remounted_read_only()) return std::nullopt;
-          return vfs_->admin().trash_retention();
-        });
+  StartMaintainer(writable, store.url.in_s3(), clock, options.standalone.copyset.background);
   return {};
+}
+
+void FileSystem::StartMaintainer(const Status& writable, bool in_s3, const Clock& clock, bool background) {
+  Maintainer::Options options;
+  options.snapshots = {
+      .check_writable = [this, writable] { return writable.ok() ? CheckWritable() : writable; },
+      .flush = [this] { return vfs_->SyncFs(); },
+      .on_change =
+          [this](std::string_view name) {
+            vfs_->kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
+          }};
+  options.backups = {.in_s3 = in_s3, .on_volume = opened_.volume != nullptr, .key = stack_.key};
+  backend_->ConfigureBackups(&options.backups);
+  maintainer_ = std::make_unique<Maintainer>(backend_->snapshots(), *meta_, *uncached_store_,
+                                             meta_->SharedClock(clock), std::move(options));
+  if (!writable.ok() || !background) return;
+  if (backend_->needs_published_key()) {
+    if (const Status s = maintainer_->backups().PublishKey(); !s.ok())
+      LogWarning("failed to give the servers the key for backups", {{"error", s}});
+  }
+  maintainer_->Start([this]() -> Maintainer::Duties {
+    if (vfs_->admin().remounted_read_only()) return {};
+    return backend_->Duties(vfs_->admin().trash_retention());
+  });
 }
 
 FileSystem::FileSystem() = default;
 
 FileSystem::~FileSystem() {
   if (backend_ == nullptr) return;
-  if (snapshots_) snapshots_->Cancel();
+  if (maintainer_) maintainer_->Cancel();
   if (buckets_) buckets_->GiveUp();
   backend_->DetachVfs();
-  trash_.reset();
-  if (snapshots_) snapshots_->Stop();
+  maintainer_.reset();
   vfs_.reset();
   backend_->CloseMetadata();
 }
@@ -209,17 +221,15 @@ void FileSystem::NoteRemount() {
 }
 
 Status FileSystem::Shutdown() {
-  // In a cluster the trash thread may be blocked on a metaserver until ShutdownMetadata cancels its request.
-  if (!is_cluster_) trash_.reset();
-  is_cluster_ ? snapshots_->Cancel() : snapshots_->Stop();
+  // In a cluster a job may be blocked on a metaserver until ShutdownMetadata cancels its request.
+  is_cluster_ ? maintainer_->Cancel() : maintainer_->Stop();
   if (Status flushed = vfs_->Shutdown(); !flushed.ok()) {
     backend_->OnFlushFailed();
     opened_.give_up();  // Background retries must not delay the exit.
     return flushed;
   }
   RETURN_IF_ERROR(backend_->ShutdownMetadata());
-  trash_.reset();
-  snapshots_->Stop();
+  maintainer_->Stop();
   if (stack_.cache != nullptr) RETURN_IF_ERROR(FinishUploads());
   if (opened_.ownership) opened_.ownership->Finish();
   opened_.give_up();  // Any remaining request, such as a prefetch, is no longer needed.
@@ -293,7 +303,7 @@ std::vector<client::HeldLock> FileSystem::HeldLocks() {
   return backend_->HeldLocks();
 }
 
-const FsDir* FileSystem::dir() const {
+FsDir* FileSystem::dir() const {
   return backend_->dir();
 }
 

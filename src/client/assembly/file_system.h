@@ -38,11 +38,10 @@ class CacheGroup;
 
 namespace curvefs::fs {
 
-class TrashLoop;
 class Backend;
 class Buckets;
 class FileSystem;
-class SnapshotService;
+class Maintainer;
 
 struct FileSystemOptions {
   // Used only if the source is a directory.
@@ -143,7 +142,7 @@ class FileSystem {
   vfs::Vfs& vfs() { return *vfs_; }
   client::MetaClient& meta();
   client::SnapshotMeta& snapshot_meta() { return *meta_; }  // The same object as meta().
-  SnapshotService& snapshots() { return *snapshots_; }
+  Maintainer& maintainer() { return *maintainer_; }
   Buckets& buckets() { return *buckets_; }
   // Call it before the first import, so that programs that cannot read imports refuse the file system.
   Status EnableImports();
@@ -176,12 +175,14 @@ class FileSystem {
   const Status& store_writable() const { return opened_.writable; }
 
   // The directory and the metadata store of a standalone file system. Both are null for a cluster.
-  const FsDir* dir() const;
+  FsDir* dir() const;
   metaserver::StandaloneStore* copyset();
 
  private:
   FileSystem();
   Status Init(Disk& disk, const Clock& clock, FileSystemOptions options);
+  // `writable` is the error for modifications of snapshots and backups.
+  void StartMaintainer(const Status& writable, bool in_s3, const Clock& clock, bool background);
   Status FinishUploads();
 
   std::string uuid_, wrapped_key_;
@@ -201,8 +202,7 @@ class FileSystem {
   store::ObjectStore* uncached_store_ = nullptr;  // Owned by `stack_`.
   std::unique_ptr<client::SnapshotMeta> meta_;
   std::unique_ptr<vfs::Vfs> vfs_;
-  std::unique_ptr<SnapshotService> snapshots_;
-  std::unique_ptr<TrashLoop> trash_;
+  std::unique_ptr<Maintainer> maintainer_;
 };
 
 }  // namespace curvefs::fs

@@ -57,8 +57,9 @@ Result<proto::ReadSnapshotResponse> LocalMeta::ReadSnapshot(PartitionId partitio
                                                             proto::ReadSnapshotRequest request) {
   request.mutable_header()->set_partition_id(partition.value);
   proto::ReadSnapshotResponse response;
-  RETURN_IF_ERROR(copyset_.Read(
-      [&](const Reader& reader) { return metaserver::ReadSnapshot(reader, request, &response); }));
+  RETURN_IF_ERROR(copyset_.Read([&](const Reader& reader) {
+    return metaserver::ReadSnapshot(reader, copyset_.version_index(), request, &response);
+  }));
   return response;
 }
 
@@ -66,13 +67,14 @@ Result<proto::UpdateSnapshotsResponse> LocalMeta::UpdateSnapshots(PartitionId pa
                                                                   proto::UpdateSnapshotsRequest request) {
   request.mutable_header()->set_partition_id(partition.value);
   proto::UpdateSnapshotsResponse response;
-  RETURN_IF_ERROR(
-      copyset_.Mutate([&](Txn& txn) { return metaserver::UpdateSnapshots(txn, request, &response); }));
+  RETURN_IF_ERROR(copyset_.Mutate([&](Txn& txn) {
+    return metaserver::UpdateSnapshots(txn, copyset_.version_index(), request, &response);
+  }));
   RETURN_IF_ERROR(Sync());
   return response;
 }
 
-Status LocalMeta::Capture(SnapshotId id, const std::string& secret) {
+Status LocalMeta::Capture(SnapshotId id, const std::string& secret, client::Consistency) {
   RETURN_IF_ERROR(copyset_.Mutate([&](Txn& txn) -> Status {
     for (const PartitionId partition : copyset_.partitions())
       RETURN_IF_ERROR(meta::AddMarker(txn, partition, id, secret));

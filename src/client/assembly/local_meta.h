@@ -60,7 +60,7 @@ class LocalMeta final : public client::MetaClient, public client::QuotaClient, p
                                                    proto::ReadSnapshotRequest request) override;
   Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
                                                          proto::UpdateSnapshotsRequest request) override;
-  Status Capture(SnapshotId id, const std::string& secret) override;
+  Status Capture(SnapshotId id, const std::string& secret, client::Consistency consistency) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
   Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 

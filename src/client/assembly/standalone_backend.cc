@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "client/assembly/backend.h"
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/local_meta.h"
 #include "client/features/backup/backup.h"
 #include "client/features/volumes/volume_space.h"
@@ -72,6 +73,9 @@ class StandaloneBackend final : public Backend {
     }
     if (!dir_->description().ready()) {
       RETURN_IF_ERROR(copyset_->Sync());
+      proto::BackupSettings settings;
+      settings.set_incremental(true);
+      RETURN_IF_ERROR(WriteBackupSettings(disk_, path_, settings));
       RETURN_IF_ERROR(dir_->MarkReady());
     }
     if (opened.ownership && !read_only) opened.ownership->Start(opened.reached());
@@ -93,7 +97,6 @@ class StandaloneBackend final : public Backend {
     }
     image_.set_require_token(has_key);
     image_.set_trash_s(static_cast<uint64_t>(options->vfs.trash / std::chrono::seconds(1)));
-    expires_trash_ = options->vfs.trash.count() > 0 && options->standalone.copyset.background;
     return {};
   }
 
@@ -116,13 +119,31 @@ class StandaloneBackend final : public Backend {
     return text;
   }
 
-  bool expires_trash() const override { return expires_trash_; }
+  Maintainer::Duties Duties(Duration trash_retention) const override {
+    return {Maintainer::Duties::kAlways,
+            trash_retention > Duration() ? std::optional(trash_retention) : std::nullopt};
+  }
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *meta_; }
-  proto::FsImage Image() override { return image_; }
-  std::string RecoveryKey() override { return recovery_key_; }
+  void ConfigureBackups(BackupService::Options* options) override {
+    options->read_settings = [this]() -> Result<BackupService::Settings> {
+      ASSIGN_OR_RETURN(proto::BackupSettings stored, ReadBackupSettings(disk_, path_));
+      *stored.mutable_image() = image_;
+      // The last step of a move to the replica may have been interrupted.
+      const StoreUrl& url = dir_->description().url;
+      if (ReplicaUrl(stored.replica()) == url.data && stored.replica().s3().endpoint() == url.s3_endpoint)
+        stored.clear_replica();
+      ASSIGN_OR_RETURN(const bool writes_back, disk_.Exists(path_ + "/writeback"));
+      return BackupService::Settings{std::move(stored), recovery_key_, writes_back};
+    };
+    options->open_replica = [this](const proto::BackupSettings& settings) {
+      return OpenReplicaStore(disk_, settings,
+                              {.s3_ca = objects_options_.s3_ca, .mount_point = objects_options_.mount_point},
+                              MakeDirGeneration(*dir_));
+    };
+  }
   Status EnableImports() override { return dir_->RaiseFormat(kDirFormatWithImports); }
-  const FsDir* dir() const override { return dir_.get(); }
+  FsDir* dir() const override { return dir_.get(); }
   metaserver::StandaloneStore* copyset() override { return copyset_.get(); }
 
   Status CheckRestartable(const std::string&) override {
@@ -294,7 +315,6 @@ class StandaloneBackend final : public Backend {
   std::unique_ptr<store::ObjectStore> test_store_;
   uint64_t random_ = 0;  // The state of SplitMix.
   std::string recovery_key_;
-  bool expires_trash_ = false;
   proto::FsImage image_;
   const OpenedObjects* opened_ = nullptr;
   std::unique_ptr<FsDir> dir_;

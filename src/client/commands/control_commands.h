@@ -2,7 +2,7 @@
 #pragma once
 
 #include "client/commands/control_access.h"
-#include "client/features/backup/backup.h"
+#include "client/features/backup/backup_reader.h"
 
 namespace curvefs::fs {
 

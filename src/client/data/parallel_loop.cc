@@ -54,6 +54,16 @@ void ParallelLoop::Run(size_t n, const std::function<void(size_t)>& part,
   }
 }
 
+Status ParallelLoop::RunUntilError(size_t n, const std::function<Status(size_t)>& part) {
+  std::atomic<bool> failed{false};
+  Status first;
+  Run(n, [&](size_t i) {
+    Status s = failed ? Status() : part(i);
+    if (!s.ok() && !failed.exchange(true)) first = std::move(s);
+  });
+  return first;
+}
+
 void ParallelLoop::RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count) {
   constexpr Duration kPollInterval = std::chrono::milliseconds(10);
   const auto job = std::make_shared<Job>();

@@ -10,6 +10,7 @@
 
 #include "common/base/deferred_task.h"
 #include "common/base/mutex.h"
+#include "common/base/status.h"
 
 namespace curvefs::data {
 
@@ -24,6 +25,8 @@ class ParallelLoop {
   // thread runs parts too, so it makes progress even if the pool is busy, and it calls `between` after each
   // of them. If the caller is cancelled, so are the parts on other threads.
   void Run(size_t n, const std::function<void(size_t)>& part, const std::function<void()>& between = [] {});
+  // Like Run, but skips the remaining parts once one has failed, and returns that error.
+  Status RunUntilError(size_t n, const std::function<Status(size_t)>& part);
   // Like Run, for a loop that grows while it runs. The caller calls `count` every few milliseconds, and it
   // returns the number of parts so far. The loop ends as soon as all of them have returned.
   void RunGrowing(const std::function<void(size_t)>& part, const std::function<size_t()>& count);

@@ -243,10 +243,12 @@ Status FsDir::ReadOrCreate(Create create, const FsDescription& fresh, bool read_
     ASSIGN_OR_RETURN(std::string text, disk_.ReadWholeFile(path, 1 << 20));
     ASSIGN_OR_RETURN(description_, ParseDescription(text, path));
     if (description_.state == FsDescription::State::kLoading) {
+      if (create == Create::kOrResume && description_.uuid == fresh.uuid) return {};
       return {Code::kExists, dir_ +
-                                 " holds an unfinished 'curvefs load' or 'curvefs restore'; remove the "
-                                 "directory and repeat that command"};
+                                 " holds an unfinished 'curvefs restore' or 'curvefs load'; repeat the "
+                                 "restore, or remove the directory and repeat the load"};
     }
+    if (create == Create::kOrResume) create = Create::kMustBeEmpty;
     if (create == Create::kMustBeEmpty) {
       // A first mount that fails leaves only a description, whose identity and settings must not be used.
       const auto metadata = disk_.List(meta_dir());
@@ -310,6 +312,16 @@ Status FsDir::SetStoreGeneration(uint64_t generation, bool adopt) {
   description_.store_generation = generation;
   description_.directory_id = std::move(changed.directory_id);
   return {};
+}
+
+Result<uint64_t> FsDir::AdvanceStoreGeneration(uint64_t minimum, uint32_t step) {
+  const MutexLock lock(save_mu_);
+  if (step == 0 || description_.store_generation < minimum) return description_.store_generation;
+  FsDescription changed = description_;
+  changed.store_generation += step;
+  RETURN_IF_ERROR(
+      disk_.WriteFileAtomically(dir_ + std::string(kDescriptionFile), FormatDescription(changed)));
+  return description_.store_generation = changed.store_generation;
 }
 
 Status FsDir::MarkReady() {

@@ -72,7 +72,8 @@ struct DirLockHolder {
 // An open, locked directory. Not thread-safe.
 class FsDir {
  public:
-  enum class Create { kNo, kIfEmpty, kMustBeEmpty };
+  // kOrResume is like kMustBeEmpty, but accepts an unfinished load of a file system with the same UUID.
+  enum class Create { kNo, kIfEmpty, kMustBeEmpty, kOrResume };
 
   // Locks `dir` on behalf of `user` and reads the description. If `create` allows it, a missing or empty
   // directory becomes a new file system with the description `fresh`; otherwise the result is kNotFound.
@@ -101,6 +102,8 @@ class FsDir {
   // Durably records the generation. With `adopt` the directory also stops being a copy. Calls must not
   // overlap with each other, with CopyId or with other changes of the description.
   Status SetStoreGeneration(uint64_t generation, bool adopt);
+  // Durably adds `step` to the generation unless it is below `minimum`, and returns the result. Thread-safe.
+  Result<uint64_t> AdvanceStoreGeneration(uint64_t minimum, uint32_t step);
   // Durably makes programs refuse the directory unless they support `format`. May overlap with
   // SetStoreGeneration.
   Status RaiseFormat(uint32_t format);

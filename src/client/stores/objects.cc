@@ -229,11 +229,8 @@ class DirGeneration final : public MetadataGeneration {
   explicit DirGeneration(FsDir& dir) : dir_(dir) {}
 
   Result<State> Advance(uint64_t store_generation, uint32_t step, bool) override {
-    const MutexLock lock(mu_);
-    const uint64_t current = dir_.description().store_generation;
-    if (step != 0 && current >= store_generation)
-      RETURN_IF_ERROR(dir_.SetStoreGeneration(current + step, /*adopt=*/false));
-    State state{.generation = dir_.description().store_generation};
+    State state;
+    ASSIGN_OR_RETURN(state.generation, dir_.AdvanceStoreGeneration(store_generation, step));
     if (std::string id = dir_.CopyId(); !id.empty()) state.copies.push_back(std::move(id));
     return state;
   }
@@ -241,7 +238,6 @@ class DirGeneration final : public MetadataGeneration {
   // The journal is not opened, because it may need a repair, which only the owner may make. The next mount
   // moves the object ids into the new epoch.
   Result<State> TakeOver(uint64_t store_generation) override {
-    const MutexLock lock(mu_);
     ASSIGN_OR_RETURN(const uint64_t generation,
                      meta::NextStoreEpoch(dir_.description().store_generation, store_generation));
     RETURN_IF_ERROR(dir_.MarkCopy(true));
@@ -253,10 +249,13 @@ class DirGeneration final : public MetadataGeneration {
 
  private:
   FsDir& dir_;
-  Mutex mu_;  // Serializes the writes of curvefs.toml.
 };
 
 }  // namespace
+
+std::shared_ptr<MetadataGeneration> MakeDirGeneration(FsDir& dir) {
+  return std::make_shared<DirGeneration>(dir);
+}
 
 const char* StoreVariable(const char* name) {
   static const std::string home = [] {
@@ -293,6 +292,7 @@ Result<cloud::ClientOptions> ToClientOptions(const StoreUrl& url, const cloud::L
 Result<cloud::Credentials> FindStoreCredentials(Disk& disk, cloud::Provider provider,
                                                 const ObjectsOptions& options,
                                                 const cloud::Environment& environment) {
+  if (options.credentials) return *options.credentials;
   auto own = cloud::CredentialsOf(provider).FindConfigured(environment, disk);
   if (own) return own;
   std::string message = own.error().message();

@@ -33,9 +33,10 @@ struct ObjectsOptions {
   std::optional<std::string> data;  // As in --data.
   std::optional<std::string> s3_endpoint, s3_region, s3_style, s3_ca, s3_sse, s3_storage_class;
   store::cloud::Payload s3_payload = store::cloud::Payload::kAuto;
-  uint64_t s3_uploads = 16;                             // The maximum number of requests in flight.
-  uint64_t s3_upload_limit = 0, s3_download_limit = 0;  // In bytes per second. 0 means no limit.
-  Duration s3_timeout = std::chrono::seconds(60);       // How long an operation is retried.
+  uint64_t s3_uploads = 16;                              // The maximum number of requests in flight.
+  uint64_t s3_upload_limit = 0, s3_download_limit = 0;   // In bytes per second. 0 means no limit.
+  Duration s3_timeout = std::chrono::seconds(60);        // How long an operation is retried.
+  std::optional<store::cloud::Credentials> credentials;  // If set, those of this machine are not used.
   // Provides credentials if this machine has none. Called again when S3 rejects them. May be null.
   std::function<Result<store::cloud::Credentials>()> fallback_credentials;
   // Set by a mount. Opening the store fails with kInvalid if one of its local paths leads into this
@@ -104,6 +105,8 @@ struct OpenedObjects {
 // and kRead never writes.
 enum class ObjectsUse { kCreate, kUse, kRead };
 
+// Returns the generation of a standalone file system. `dir` must outlive the result.
+std::shared_ptr<MetadataGeneration> MakeDirGeneration(FsDir& dir);
 // Opens the store of a standalone file system. `dir` must outlive the result. An S3 store is probed first. If
 // it cannot be reached, the result is kUnavailable or, with `may_be_unreachable`, a store that starts working
 // when S3 does.

@@ -1,5 +1,6 @@
 #include "common/config/values.h"
 
+#include <absl/strings/str_replace.h>
 #include <absl/time/time.h>
 
 #include <algorithm>
@@ -132,7 +133,18 @@ std::string FormatExactDuration(Duration duration) {
 }
 
 Result<Timestamp> ParsePastTime(const std::string& text, Timestamp now) {
-  if (const auto age = ParseDuration(text)) return Timestamp{now.ns - age->count()};
+  const std::string short_age = absl::StrReplaceAll(text, {{" ago", ""},
+                                                           {" seconds", "s"},
+                                                           {" second", "s"},
+                                                           {" minutes", "m"},
+                                                           {" minute", "m"},
+                                                           {" hours", "h"},
+                                                           {" hour", "h"},
+                                                           {" days", "d"},
+                                                           {" day", "d"},
+                                                           {" weeks", "w"},
+                                                           {" week", "w"}});
+  if (const auto age = ParseDuration(short_age)) return Timestamp{now.ns - age->count()};
   if (absl::Time time; absl::ParseTime(absl::RFC3339_full, text, &time, nullptr))
     return Timestamp{absl::ToUnixNanos(time)};
   for (const char* format : {"%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M", "%Y-%m-%d"}) {

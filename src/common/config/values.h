@@ -28,8 +28,8 @@ Result<Duration> ParseDuration(std::string_view text);
 // Returns the shortest exact form that ParseDuration accepts, such as "90s" or "7d".
 std::string FormatExactDuration(Duration duration);
 
-// Parses a time as FormatTime prints it, a local time such as "2026-01-31 17:05", or a duration before `now`.
-// Returns kInvalid for anything else.
+// Parses a time as FormatTime prints it, a local time such as "2026-01-31 17:05", or a duration before `now`,
+// such as "10m" or "10 minutes ago". Returns kInvalid for anything else.
 Result<Timestamp> ParsePastTime(const std::string& text, Timestamp now);
 
 // Accepts "true", "yes", "on", "1", "false", "no", "off" and "0". Returns kInvalid for anything else.

@@ -15,6 +15,10 @@ Status TooManySnapshotItems() {
   return {Code::kTooBig, "the request has too many ranges or entries"};
 }
 
+meta::SnapshotRange RangeFromWire(const proto::SnapshotRange& range) {
+  return {SnapshotId(range.from_id()), SnapshotId(range.to_id())};
+}
+
 }  // namespace
 
 Status CloneSource::UseSnapshot(PartitionId partition, SnapshotId id) {
@@ -36,10 +40,19 @@ Result<proto::SnapshotCatalog> GetSnapshotCatalog(const meta::Reader& reader) {
   return catalog;
 }
 
-Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotRequest& in,
-                    proto::ReadSnapshotResponse* out) {
+Status ReadSnapshot(const meta::Reader& applied, const meta::VersionIndex& index,
+                    const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
   if (in.range_size() > kMaxSnapshotItems) return TooManySnapshotItems();
   const PartitionId partition(in.header().partition_id());
+  if (in.has_changed_in()) {
+    auto& changed = *out->mutable_changed();
+    ASSIGN_OR_RETURN(
+        const auto cursor,
+        index.VisitKeys(applied.view(), applied.fs().fs, partition, RangeFromWire(in.changed_in()),
+                        in.cursor(), [&](std::string_view key) { changed.add_key(std::string(key)); }));
+    changed.set_cursor(cursor.value_or(""));
+    return {};
+  }
   std::optional<meta::SnapshotView> snapshot;
   const bool pinned = in.pin() != 0;
   if (in.snapshot_id() != 0 && !pinned) {
@@ -54,8 +67,8 @@ Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotReques
     const std::string all = pinned ? meta::PartitionPrefix(applied.fs().fs, partition)
                                    : meta::KindPrefix(applied.fs().fs, partition, kind);
     if (!range.begin().starts_with(all) || range.end() <= range.begin() || range.end() > kv::PrefixEnd(all) ||
-        (!snapshot && !pinned && kind != kCatalog && kind != kRetained && kind != kVersion &&
-         kind != kSuperBlock && kind != kSource))
+        (!snapshot && !pinned && kind != kCatalog && kind != kMarker && kind != kRetained &&
+         kind != kVersion && kind != kSuperBlock && kind != kSource))
       return {Code::kInvalid, "the key range is not part of a snapshot of this partition"};
     auto* part = out->add_part();
     part->set_until(range.end());
@@ -76,8 +89,8 @@ Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotReques
   return {};
 }
 
-Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
-                       proto::UpdateSnapshotsResponse* out) {
+Status UpdateSnapshots(meta::Txn& txn, const meta::VersionIndex& index,
+                       const proto::UpdateSnapshotsRequest& in, proto::UpdateSnapshotsResponse* out) {
   const PartitionId partition(in.header().partition_id());
   if (in.has_catalog() && partition == PartitionId(0)) {
     ASSIGN_OR_RETURN(const proto::SnapshotCatalog current, GetSnapshotCatalog(txn));
@@ -91,15 +104,17 @@ Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
   if (in.has_capture() && in.capture().secret().size() <= kMaxName) {
     for (const uint32_t id : in.capture().partition_id())
       RETURN_IF_ERROR(meta::AddMarker(txn, PartitionId(id), SnapshotId(in.capture().snapshot_id()),
-                                      in.capture().secret()));
+                                      in.capture().secret(), in.capture().with_transactions()));
     return {};
   }
   if (!in.has_prune()) return {Code::kInvalid, "the request has no valid change of the snapshots"};
   std::set<SnapshotId> keep;
   for (const uint32_t id : in.prune().keep_id()) keep.emplace(id);
-  ASSIGN_OR_RETURN(
-      const auto cursor,
-      meta::PruneSnapshots(txn, partition, keep, SnapshotId(in.prune().last_id()), in.prune().cursor()));
+  const auto versions =
+      in.prune().has_versions() ? RangeFromWire(in.prune().versions()) : meta::SnapshotRange();
+  ASSIGN_OR_RETURN(const auto cursor,
+                   meta::PruneSnapshots(txn, index, partition, keep, SnapshotId(in.prune().last_id()),
+                                        versions, in.prune().cursor()));
   out->set_cursor(cursor.value_or(""));
   return {};
 }

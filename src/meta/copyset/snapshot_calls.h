@@ -25,10 +25,10 @@ class CloneSource {
 };
 
 // `applied` must be the applied state, or the pinned state if the request has a pin.
-Status ReadSnapshot(const meta::Reader& applied, const proto::ReadSnapshotRequest& in,
-                    proto::ReadSnapshotResponse* out);
-Status UpdateSnapshots(meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
-                       proto::UpdateSnapshotsResponse* out);
+Status ReadSnapshot(const meta::Reader& applied, const meta::VersionIndex& index,
+                    const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out);
+Status UpdateSnapshots(meta::Txn& txn, const meta::VersionIndex& index,
+                       const proto::UpdateSnapshotsRequest& in, proto::UpdateSnapshotsResponse* out);
 Status CloneEntries(meta::Txn& txn, const kv::View& applied, const proto::CloneEntriesRequest& in,
                     proto::CloneEntriesResponse* out);
 Status ImportEntries(meta::Txn& txn, const proto::ImportEntriesRequest& in,

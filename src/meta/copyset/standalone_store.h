@@ -104,6 +104,10 @@ class StandaloneStore {
   auto Read(F&& f) const -> decltype(f(std::declval<const meta::Reader&>())) {
     return strand_.Read([&] { return f(meta::Reader(*store_, fs_)); });
   }
+  // Use it only within Read or Mutate.
+  const meta::VersionIndex& version_index() const CURVEFS_NO_THREAD_SAFETY_ANALYSIS {
+    return versions_.index();
+  }
 
   // Makes all mutations so far durable.
   Status Sync();

@@ -6,12 +6,14 @@
 #include "common/base/format.h"
 #include "common/base/protowire.h"
 #include "meta/model/delegation.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::meta {
 namespace {
 
 constexpr size_t kPartitionPrefixBytes = kKeyHeader - 1;
 constexpr size_t kVersionSuffixBytes = 5;  // A zero byte and the snapshot id.
+constexpr size_t kMaxMarkerTransactionBytes = kMaxValue / 5;
 constexpr char kVersionAbsent = 0, kVersionPresent = 1;
 
 // The partition's counters change with most mutations, so the marker has a copy instead.
@@ -19,30 +21,29 @@ bool HasVersions(KeyKind kind) {
   return kind != KeyKind::kPartition && std::ranges::find(kSnapshotKinds, kind) != std::end(kSnapshotKinds);
 }
 
-// Quotas are excluded, because those of users and groups have ids above all inodes.
-bool BelongsToInode(KeyKind kind) {
-  using enum KeyKind;
-  return kind == kInode || kind == kDentry || kind == kChunk || kind == kXattr || kind == kLink ||
-         kind == kOrphan;
-}
-
 FsId FsOfKey(std::string_view key) {
   return FsId(static_cast<uint32_t>(GetBe(key.data(), 4)));
 }
 
-uint64_t FirstLaterInode(const SnapshotMarker& marker) {
-  return std::max(marker.counters.next_inode, kRootInode.value + 1);
-}
-
-// Returns the end of the versions of `key`.
-std::string VersionsEnd(std::string_view key) {
-  return VersionPrefix(key) + '\1';
+Result<std::string> CollectTransactions(const Reader& reader, PartitionId partition) {
+  kv::WriteBatch records;
+  const FsId fs = reader.fs().fs;
+  RETURN_IF_ERROR(ForEachIntent(reader, partition, [&](const TransactionId& id, const Intent& intent) {
+    records.Set(IntentKey(fs, partition, id), EncodeIntent(intent));
+    return records.encoded().size() < kMaxMarkerTransactionBytes;
+  }));
+  RETURN_IF_ERROR(ForEachDecision(reader, partition, [&](const TransactionId& id, const Decision& decision) {
+    if (decision.committed) records.Set(DecisionKey(fs, partition, id), EncodeDecision(decision));
+    return records.encoded().size() < kMaxMarkerTransactionBytes;
+  }));
+  if (records.encoded().size() < kMaxMarkerTransactionBytes) return std::string(records.encoded());
+  return Fail(Code::kStale, "too many transactions are in progress");
 }
 
 // Collects the records that VersionKeeper adds to one batch.
 class VersionWriter {
  public:
-  explicit VersionWriter(const kv::View& state) : state_(state) {}
+  VersionWriter(const kv::View& state, VersionIndex& index) : state_(state), index_(index) {}
 
   // `value` is nullopt for a deletion.
   Status SaveVersion(const SnapshotMarker& newest, std::string_view key,
@@ -62,6 +63,7 @@ class VersionWriter {
     const std::string encoded = old ? kVersionPresent + *old : std::string(1, kVersionAbsent);
     changes_.records.Set(version_key, encoded);
     CountPin(version_key, encoded, +1);
+    index_.NoteVersion(key, newest.id);
     return {};
   }
 
@@ -148,6 +150,7 @@ class VersionWriter {
   }
 
   const kv::View& state_;
+  VersionIndex& index_;
   VersionKeeper::Changes changes_;
   std::map<std::string, Object> objects_;        // By the key of the pin record.
   std::map<std::string, int64_t> volume_bytes_;  // Changes of RetainedVolumeBytes, by key.
@@ -157,15 +160,23 @@ class VersionWriter {
 
 // ---- Records
 
+// Quotas are excluded, because those of users and groups have ids above all inodes.
+bool BelongsToInode(KeyKind kind) {
+  using enum KeyKind;
+  return kind == kInode || kind == kDentry || kind == kChunk || kind == kXattr || kind == kLink ||
+         kind == kOrphan;
+}
+
 bool SnapshotMarker::Covers(std::string_view key) const {
   return !BelongsToInode(KindOfKey(key)) || key.size() < kInodePrefix ||
-         GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader) < FirstLaterInode(*this);
+         GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader) < first_later_inode();
 }
 
 constexpr auto kMarkerFields = [](auto& io, auto& marker, auto& counters) {
   io.Bytes(1, counters);
   io.Bytes(2, marker.secret);
   io.Varint(3, marker.highest.value);
+  io.Bytes(4, marker.transactions);
 };
 
 std::string EncodeMarker(const SnapshotMarker& marker) {
@@ -209,10 +220,29 @@ std::optional<Version> DecodeVersion(std::string_view key, std::string_view valu
   return version;
 }
 
+// The version serves the snapshots since the previous version. The newest of them has the most inodes.
+bool IsVersionUsed(const Version& version, SnapshotId previous, std::span<const SnapshotMarker> markers) {
+  const auto after = std::ranges::upper_bound(markers, version.snapshot, {}, &SnapshotMarker::id);
+  return after != markers.begin() && std::prev(after)->id > previous && std::prev(after)->Covers(version.key);
+}
+
+std::string VersionsEnd(std::string_view key) {
+  return VersionPrefix(key) + '\1';
+}
+
 std::optional<ChunkRecord> Version::PinnedExtent() const {
   ParsedKey parsed;
   if (!value || KindOfKey(key) != KeyKind::kChunk || !ParseKey(key, &parsed)) return std::nullopt;
   auto record = DecodeChunk(parsed.inode, parsed.sequence, *value);
+  return record && record->in_object() ? std::optional(*std::move(record)) : std::nullopt;
+}
+
+std::optional<ChunkRecord> ExtentInRecord(std::string_view key, std::string_view value) {
+  const KeyKind kind = KindOfKey(key);
+  if (kind == KeyKind::kVersion) return DecodeVersion(key, value).value_or(Version()).PinnedExtent();
+  ParsedKey parsed;
+  if ((kind != KeyKind::kChunk && kind != KeyKind::kLoan) || !ParseKey(key, &parsed)) return std::nullopt;
+  auto record = DecodeChunk(parsed.inode, parsed.sequence, value);
   return record && record->in_object() ? std::optional(*std::move(record)) : std::nullopt;
 }
 
@@ -234,25 +264,27 @@ Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition
 
 // ---- Creating and deleting
 
-Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret) {
+Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
+                 bool with_transactions) {
   if (!id) return Code::kInvalid;
   if (GetMarker(txn, partition, id)) return {};
   const auto history = GetMarker(txn, partition, SnapshotId());
   if (!history && history.error().code() != Code::kNotFound) return history.error();
   if (history && history->highest >= id) return {Code::kStale, "a later snapshot was taken first"};
   ASSIGN_OR_RETURN(const PartitionRecord counters, txn.GetPartition(partition));
-  txn.Set(MarkerKey(txn.fs().fs, partition, id), EncodeMarker({.counters = counters, .secret = secret}));
+  SnapshotMarker marker{.counters = counters, .secret = secret};
+  if (with_transactions) {
+    ASSIGN_OR_RETURN(marker.transactions, CollectTransactions(txn, partition));
+  }
+  txn.Set(MarkerKey(txn.fs().fs, partition, id), EncodeMarker(marker));
   txn.Set(MarkerKey(txn.fs().fs, partition, SnapshotId()), EncodeMarker({.highest = id}));
   return {};
 }
 
-Result<std::optional<std::string>> PruneSnapshots(Txn& txn, PartitionId partition,
+Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& index, PartitionId partition,
                                                   const std::set<SnapshotId>& keep, SnapshotId last,
-                                                  const std::string& cursor) {
-  constexpr size_t kVersionsPerStep = 2'000;
-  const std::string all = KindPrefix(txn.fs().fs, partition, KeyKind::kVersion);
-  if (!cursor.empty() && !cursor.starts_with(all))
-    return Fail(Code::kInvalid, "the cursor is not from this partition");
+                                                  SnapshotRange versions, const std::string& cursor) {
+  constexpr size_t kMaxDeletionsPerStep = 2'000;
   ASSIGN_OR_RETURN(const std::vector<SnapshotMarker> markers,
                    ListMarkers(txn.view(), txn.fs().fs, partition));
   bool removed_marker = false;
@@ -261,33 +293,28 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, PartitionId partitio
     txn.Del(MarkerKey(txn.fs().fs, partition, marker.id));
     removed_marker = true;
   }
-  if (removed_marker) return all;  // Pending batches may still add versions for these markers.
+  const std::string same_step = cursor.empty() ? "-" : cursor;
+  if (removed_marker) return "-";  // Pending batches may still add versions for these markers.
 
   std::vector<std::string> unused;
-  std::optional<std::string> next;
-  Version previous;
-  size_t scanned = 0;
-  RETURN_IF_ERROR(txn.view().Scan(
-      std::max(cursor, all), kv::PrefixEnd(all), [&](std::string_view key, std::string_view value) {
-        auto version = DecodeVersion(key, value);
-        if (!version) return true;
-        if (version->key != previous.key) {
-          if (scanned >= kVersionsPerStep) next = key;
-          previous.snapshot = SnapshotId();
-        }
-        if (next) return false;
-        ++scanned;
-        // The version serves the snapshots since the previous version. The newest of them has the most
-        // inodes.
-        const auto after = std::ranges::upper_bound(markers, version->snapshot, {}, &SnapshotMarker::id);
-        const SnapshotMarker* user = after == markers.begin() ? nullptr : &*std::prev(after);
-        if (user == nullptr || user->id <= previous.snapshot || !user->Covers(version->key))
-          unused.emplace_back(key);
-        previous = *std::move(version);
-        return true;
-      }));
+  Status failure;
+  const auto find_unused = [&](std::string_view record) {
+    SnapshotId previous;
+    if (!failure.ok()) return;
+    failure = txn.view().Scan(VersionKey(record, SnapshotId()), VersionsEnd(record),
+                              [&](std::string_view key, std::string_view value) {
+                                const auto version = DecodeVersion(key, value);
+                                if (!version || version->key != record) return true;
+                                if (!IsVersionUsed(*version, previous, markers)) unused.emplace_back(key);
+                                previous = version->snapshot;
+                                return unused.size() < kMaxDeletionsPerStep;
+                              });
+  };
+  ASSIGN_OR_RETURN(const auto next,
+                   index.VisitKeys(txn.view(), txn.fs().fs, partition, versions, cursor, find_unused));
+  RETURN_IF_ERROR(failure);
   for (const std::string& key : unused) txn.Del(key);
-  return next;
+  return unused.size() >= kMaxDeletionsPerStep ? same_step : next;
 }
 
 // ---- SnapshotView
@@ -311,8 +338,8 @@ Status SnapshotView::Scan(std::string_view begin, std::string_view wanted_end, c
     visit(begin, EncodePartition(marker_.counters));
   if (!HasVersions(kind)) return {};
   std::string end(begin.substr(0, kKeyHeader));
-  if (BelongsToInode(kind) && FirstLaterInode(marker_) <= kInodeCounterMask) {
-    PutBe(&end, FirstLaterInode(marker_), kInodePrefix - kKeyHeader);
+  if (BelongsToInode(kind) && marker_.first_later_inode() <= kInodeCounterMask) {
+    PutBe(&end, marker_.first_later_inode(), kInodePrefix - kKeyHeader);
   } else {
     end = kv::PrefixEnd(end);
   }
@@ -381,13 +408,31 @@ Result<const SnapshotMarker*> VersionKeeper::NewestMarker(const kv::View& state,
   return found->second ? &*found->second : nullptr;
 }
 
+// A restore writes markers whose versions already exist. Those are not above the partition's highest id.
+Status VersionKeeper::IndexMarker(const kv::View& state, std::string_view key) {
+  ParsedKey parsed, oldest;
+  if (!ParseKey(key, &parsed) || !parsed.snapshot) return {};
+  const FsContext fs{.fs = parsed.fs};
+  const auto history = GetMarker({state, fs}, parsed.partition, SnapshotId());
+  ASSIGN_OR_RETURN(const std::string version,
+                   state.FirstKey(KindPrefix(parsed.fs, parsed.partition, KeyKind::kVersion)));
+  if (!version.empty() && (!history || history->highest >= parsed.snapshot)) return {};
+  RETURN_IF_ERROR(
+      state.Scan(MarkerKey(parsed.fs, parsed.partition, SnapshotId(1)), key,
+                 [&](std::string_view first, std::string_view) { return !ParseKey(first, &oldest); }));
+  index_.NoteMarker(key, parsed.snapshot, oldest.snapshot ? oldest.snapshot : parsed.snapshot);
+  return {};
+}
+
 Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std::string_view batch) {
-  VersionWriter writer(state);
+  VersionWriter writer(state, index_);
   bool markers_change = false;
   const auto prepare = [&](bool set, std::string_view key, std::string_view value) -> Status {
     const KeyKind kind = KindOfKey(key);
     markers_change |= kind == KeyKind::kMarker;
+    if (kind == KeyKind::kMarker && set) return IndexMarker(state, key);
     if (kind == KeyKind::kVersion && !set) return writer.NotePruned(key);
+    if (kind == KeyKind::kVersion) index_.Forget(key);
     if (kind == KeyKind::kRetained && !set) return writer.NoteRevived(key);
     if (kind == KeyKind::kFree ? !set : !HasVersions(kind)) return {};
     ASSIGN_OR_RETURN(const SnapshotMarker* newest, NewestMarker(state, key));
@@ -403,7 +448,7 @@ Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std
         if (failure.ok() && key.size() >= kKeyHeader && key.size() < kMaxKey - 2 * kVersionSuffixBytes)
           failure = prepare(type == kv::RecordType::kSet, key, value);
       });
-  if (markers_change) Reset();
+  if (markers_change) newest_.clear();
   RETURN_IF_ERROR(failure);
   return writer.Finish();
 }

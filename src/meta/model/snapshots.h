@@ -11,10 +11,12 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <vector>
 
 #include "meta/model/txn.h"
+#include "meta/model/version_index.h"
 
 namespace curvefs::meta {
 
@@ -24,12 +26,18 @@ inline constexpr KeyKind kSnapshotKinds[] = {
     KeyKind::kLink,       KeyKind::kOrphan, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kRefs,
     KeyKind::kSuperBlock, KeyKind::kShared, KeyKind::kXattr};
 
+// Returns whether a key of this kind starts with an inode that it cannot precede.
+bool BelongsToInode(KeyKind kind);
+
 struct SnapshotMarker {
   SnapshotId id;  // From the key. The marker with id 0 only records `highest`.
   PartitionRecord counters;
-  std::string secret;  // The same in all partitions. It authenticates the proofs of subtree tokens.
-  SnapshotId highest;  // The highest id that the partition has ever had.
+  std::string secret;        // The same in all partitions. It authenticates the proofs of subtree tokens.
+  SnapshotId highest;        // The highest id that the partition has ever had.
+  std::string transactions;  // An encoded batch with the partition's intents and decisions to commit.
 
+  // Returns the first inode counter that was unused at the time of the snapshot.
+  uint64_t first_later_inode() const { return std::max(counters.next_inode, kRootInode.value + 1); }
   // Returns false for the records of an inode that was created after the snapshot. They need no versions.
   bool Covers(std::string_view key) const;
 };
@@ -49,6 +57,13 @@ struct Version {
   std::optional<ChunkRecord> PinnedExtent() const;
 };
 std::optional<Version> DecodeVersion(std::string_view key, std::string_view value);  // nullopt: malformed.
+// Returns whether one of `markers`, which are in order, reads `version`. `previous` is the id of the
+// preceding version of the same record, or 0.
+bool IsVersionUsed(const Version& version, SnapshotId previous, std::span<const SnapshotMarker> markers);
+// Returns the extent in a chunk record, a loan or a version, if it refers to an object in the data store.
+std::optional<ChunkRecord> ExtentInRecord(std::string_view key, std::string_view value);
+// Returns the end of the versions of `key`.
+std::string VersionsEnd(std::string_view key);
 
 // The value of a pin record: the number of versions that refer to the object.
 std::string EncodePinCount(uint64_t count);
@@ -59,15 +74,16 @@ uint64_t DecodePinCount(std::string_view value);  // Returns 0 if it is malforme
 Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition);
 
 // Starts a snapshot in the partition, or does nothing if it exists. Returns kStale if a later one has
-// existed.
-Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret);
+// existed, or if the unfinished transactions that it should record are too large.
+Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
+                 bool with_transactions = false);
 
-// Performs one bounded step of deleting the snapshots up to `last` that are not in `keep`. Returns the
-// `cursor` for the next step, or nullopt after the last step. The first cursor is empty. A step must be
-// applied before the next is evaluated.
-Result<std::optional<std::string>> PruneSnapshots(Txn& txn, PartitionId partition,
+// Performs one bounded step of deleting the snapshots up to `last` that are not in `keep`, and the unused
+// versions of the records that have one in `versions`. Returns the `cursor` for the next step, or nullopt
+// after the last step. The first cursor is empty. A step must be applied before the next is evaluated.
+Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& index, PartitionId partition,
                                                   const std::set<SnapshotId>& keep, SnapshotId last,
-                                                  const std::string& cursor);
+                                                  SnapshotRange versions, const std::string& cursor);
 
 // One partition as of a snapshot. `state` must be an applied state, because pending batches have no versions
 // yet, and must not change during a call. A scan must stay within one kind of record. Keys of other
@@ -99,13 +115,19 @@ class VersionKeeper {
   // Call it for every batch, before the batch is applied to `state`.
   Result<Changes> Prepare(const kv::View& state, std::string_view batch);
   // Call it when the state has been replaced.
-  void Reset() { newest_.clear(); }
+  void Reset() {
+    newest_.clear();
+    index_.Clear();
+  }
+  const VersionIndex& index() const { return index_; }
 
  private:
   // Returns the newest marker of the key's partition, or null if it has none.
   Result<const SnapshotMarker*> NewestMarker(const kv::View& state, std::string_view key);
+  Status IndexMarker(const kv::View& state, std::string_view key);
 
   std::map<uint64_t, std::optional<SnapshotMarker>> newest_;  // By file system and partition.
+  VersionIndex index_;
 };
 
 // Applies an encoded batch to `store`, with the records from `keeper`.

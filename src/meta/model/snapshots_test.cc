@@ -131,13 +131,28 @@ class SnapshotModel : public Ops, public testing::WithParamInterface<uint64_t> {
 
   // Other operations run between the steps of a deletion.
   void DeleteAnySnapshot() {
-    snapshots_.erase(std::next(snapshots_.begin(), Below(snapshots_.size())));
+    const auto deleted = std::next(snapshots_.begin(), Below(snapshots_.size()));
+    SnapshotRange versions{deleted->first};
+    if (const auto next = snapshots_.erase(deleted); next != snapshots_.end()) versions.to = next->first;
     std::set<SnapshotId> keep;
     for (const auto& [id, records] : snapshots_) keep.insert(id);
     for (std::optional<std::string> cursor = ""; cursor; RunRandomOperation())
       cursor = Apply([&](Txn& t) {
-                 return PruneSnapshots(t, kPartition, keep, SnapshotId(last_snapshot_), *cursor);
+                 return PruneSnapshots(t, keeper_.index(), kPartition, keep, SnapshotId(last_snapshot_),
+                                       versions, *cursor);
                }).value();
+  }
+
+  // The index must list each record of the snapshot that differs from the live one.
+  void CheckChangedKeys(const SnapshotMarker& marker, const Records& expected) {
+    std::set<std::string> listed;
+    const auto note = [&](std::string_view key) { listed.emplace(key); };
+    for (std::optional<std::string> cursor = ""; cursor;)
+      cursor = keeper_.index().VisitKeys(view, fs.fs, kPartition, {marker.id}, *cursor, note).value();
+    std::vector<std::pair<std::string, std::string>> changed;
+    std::ranges::set_symmetric_difference(expected, Read(view), std::back_inserter(changed));
+    for (const auto& [key, value] : changed)
+      ASSERT_TRUE(listed.contains(key) || !marker.Covers(key) || KindOfKey(key) == KeyKind::kPartition);
   }
 
   // Also checks that exactly those objects exist that the file system or a snapshot refers to.
@@ -160,6 +175,7 @@ class SnapshotModel : public Ops, public testing::WithParamInterface<uint64_t> {
         ASSERT_EQ(value, expected.contains(key) ? expected.at(key) : "");
       }
       note_objects(expected);
+      ASSERT_NO_FATAL_FAILURE(CheckChangedKeys(snapshot.marker(), expected));
     }
     ASSERT_TRUE(used == objects_) << used.size() << " objects are used and " << objects_.size() << " exist";
   }
@@ -177,6 +193,7 @@ class SnapshotModel : public Ops, public testing::WithParamInterface<uint64_t> {
 TEST_P(SnapshotModel, SnapshotsKeepTheirRecordsAndObjects) {
   for (int round = 0; round < 40; ++round) {
     for (long i = Below(80); i > 0; --i) RunRandomOperation();
+    if (Below(15) == 0) keeper_.Reset();  // As after a restart.
     if (snapshots_.size() > static_cast<size_t>(Below(8))) {
       DeleteAnySnapshot();
     } else {

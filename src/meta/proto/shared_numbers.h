@@ -23,8 +23,17 @@ inline constexpr size_t kMaxCacheGroupMembers = 256;
 // The file in a metaserver's directory that holds its copy of the MDS state.
 inline constexpr char kMdsStateFile[] = "/mds-state";
 
+// The length of FsUsage.first_change.
+inline constexpr size_t kMaxFirstChanges = 8;
+
 // The time between automatic backups of a file system in S3, unless its schedule sets another.
-inline constexpr uint64_t kDefaultBackupIntervalSeconds = 3'600;
+constexpr uint64_t DefaultBackupIntervalSeconds(bool incremental) {
+  return incremental ? 60 : 3'600;
+}
+// The time between the backups in a replica. The argument is that for the data store, or 0.
+constexpr uint64_t ReplicaIntervalSeconds(uint64_t backup_interval_s) {
+  return backup_interval_s > 0 && backup_interval_s < 60 ? backup_interval_s : 60;
+}
 
 // GetBacklog counts at most this many freed objects per copyset.
 inline constexpr uint64_t kMaxCountedFreedObjects = 10'000;

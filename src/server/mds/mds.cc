@@ -290,7 +290,8 @@ void Mds::ExpireSessions() {
               {{"client", mount->client_id()}, {"host", mount->host()}, {"path", mount->mount_dir()}}),
           true);
     }
-    Mutate([id](StateTxn& txn, OpContext&) { return EndMount(txn, id.first, id.second); },
+    Mutate([id](StateTxn& txn,
+                OpContext& context) { return EndMount(txn, id.first, id.second, context.now_s()); },
            [](const Status&) {});
   }
   for (const proto::WritebackCacheInfo& cache : RevokedWritebackCaches(*state_)) {

@@ -53,7 +53,7 @@ Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser use
 
 // Returns whether the backups of `fs` need a recovery key.
 inline bool UsesRecoveryKey(const proto::FsInfo& fs) {
-  return fs.require_token() && !fs.has_volume();
+  return fs.require_token() && (!fs.has_volume() || fs.has_replica());
 }
 
 // See UpdateRecoveryKeyRequest.

@@ -40,6 +40,7 @@ Result<Backlog> BacklogReader::Read(uint32_t fs_id, const client::Routes& routes
     sum.truncated |= best->freed_objects() >= proto::kMaxCountedFreedObjects;
     sum.unclaimed_accounts += best->unclaimed_accounts();
     sum.fingerprint ^= best->fingerprint();
+    sum.saved_versions += best->saved_versions();
   }
   return sum;
 }

@@ -17,6 +17,7 @@ struct Backlog {
   bool truncated = false;  // There are more freed objects than were counted.
   uint64_t unclaimed_accounts = 0;
   uint64_t fingerprint = 0;
+  uint64_t saved_versions = 0;
 };
 
 // Reuses its connections to the metaservers. Not thread-safe.

@@ -96,6 +96,7 @@ Result<proto::CreateFsRequest> MakeCreateRequest(const std::string& name, const 
   std::random_device random;
   request.set_attempt(uint64_t{random()} << 32 | random() | 1);
   request.set_claims(true);
+  request.set_incremental_backups(true);
   request.set_partitions(std::max(options.partitions, 1u));
   request.set_require_token(options.require_token);
   SetLimits(options.limits, &request);
@@ -364,9 +365,13 @@ Result<proto::FsInfo> CreateFs(Cluster& cluster, const std::string& name, const 
 }
 
 Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& name,
-                                        const proto::FsImage& image, const fs::ObjectsOptions& store) {
+                                        const proto::FsImage& image, const fs::ObjectsOptions& store,
+                                        uint64_t backup_id, bool incremental_backups) {
   constexpr uint32_t kPartitionsPerRequest = 16;
-  if (fs::FindFs(cluster.mds(), name))
+  const auto existing = fs::FindFs(cluster.mds(), name);
+  const bool resumes = existing && backup_id != 0 && existing->restoring().backup_id() == backup_id &&
+                       existing->origin().uuid() == image.uuid();
+  if (existing && !resumes)
     return Fail(Code::kExists, fmt::format("file system '{}' already exists; give the new one another name. "
                                            "To make an earlier copy writable, see 'curvefs help takeover'",
                                            name));
@@ -379,6 +384,9 @@ Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& nam
                                .partitions = std::min(image.partitions(), kPartitionsPerRequest),
                                .require_token = image.require_token()}));
   request.clear_attempt();
+  if (resumes) request.set_uuid(existing->uuid());
+  if (backup_id != 0) request.mutable_restoring()->set_backup_id(backup_id);
+  request.set_incremental_backups(incremental_backups);
   request.mutable_origin()->set_uuid(image.uuid());
   request.mutable_origin()->set_fs_id(image.object_fs_id());
   request.mutable_origin()->set_hash_seed(image.hash_seed());

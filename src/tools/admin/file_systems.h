@@ -42,7 +42,8 @@ Result<proto::FsInfo> CreateFs(Cluster& cluster, const std::string& name, const 
 // Creates an empty file system with the settings and partitions of `image`, on the existing data store of
 // that image, and waits until it is ready. The store is not claimed. Returns kExists if the name is in use.
 Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& name,
-                                        const proto::FsImage& image, const fs::ObjectsOptions& store);
+                                        const proto::FsImage& image, const fs::ObjectsOptions& store,
+                                        uint64_t backup_id, bool incremental_backups);
 
 struct UpdateFsOptions {
   FsLimits limits;

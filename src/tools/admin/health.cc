@@ -10,6 +10,7 @@
 #include "common/config/values.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
+#include "tools/admin/replicas.h"
 #include "tools/admin/topology.h"
 
 namespace curvefs::admin {
@@ -136,22 +137,6 @@ void ForEachUsage(const ClusterReport& report, F f) {
 // Returns the words that name the file system to a command that opens it.
 std::string FsArgument(const proto::FsInfo& fs) {
   return fs.fs_name() + (fs.require_token() ? " --token-file FILE" : "");
-}
-
-// Returns whether the file system has anything that a snapshot lacks. 0 stands for an empty file system.
-bool HasChangedSince(const ClusterReport& report, const proto::FsInfo& fs, uint32_t snapshot) {
-  bool changed = false;
-  uint64_t inodes = 0;
-  for (const proto::Copyset& copyset : report.copysets.copyset()) {
-    const proto::CopysetStatus* leader = HoldsFs(copyset, fs.fs_id()) ? report.FindLeader(copyset) : nullptr;
-    if (leader == nullptr) continue;
-    const proto::FsUsage& usage = UsageIn(*leader, fs.fs_id());
-    inodes += usage.inodes();
-    // A metaserver of version 0.1.0 does not know.
-    changed |= usage.has_changed_after_snapshot_id() ? usage.changed_after_snapshot_id() >= snapshot
-                                                     : fs.mount_num() > 0;
-  }
-  return snapshot == 0 ? inodes > 0 : changed;  // The root is not counted.
 }
 
 // ---- The checks
@@ -618,7 +603,7 @@ void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
 }
 
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
-  if (!fs.require_token() || usage.backup_key_id().empty()) return;
+  if (!fs.require_token() || (usage.backup_key_id().empty() && !usage.has_replicated())) return;
   const std::string subject = FsName(fs);
   if (!fs.recovery_key().confirmed()) {
     check->Add(
@@ -635,43 +620,81 @@ void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, Heal
   }
 }
 
-constexpr char kWhoFollowsSchedules[] =
-    "only a read-write mount of the whole file system follows the schedule, so start one or read its log";
+// Returns where to look for the reason why scheduled work is overdue.
+std::string WhoFollowsSchedules(const proto::FsInfo& fs) {
+  const proto::MaintenanceStatus& service = fs.maintenance();
+  if (service.follows_schedules() && !service.worker().empty())
+    return fmt::format("read the log of the maintenance service {}", ToPrintable(service.worker()));
+  return fmt::format(
+      "no maintenance service follows its schedule ({}); see 'curvefs help maintain'",
+      service.obstacle().empty() ? "none of this version is running" : ToPrintable(service.obstacle()));
+}
+
+// Checks the backups in the data stores, or in the replicas.
+void CheckBackupStores(const ClusterReport& report, bool of_replica, HealthCheck* check) {
+  const std::string_view where = of_replica ? "replica" : "data store";
+  size_t count = 0;
+  Duration largest_lag{};
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    const std::optional<BackupState> state =
+        fs.state() == proto::FS_INITED ? DescribeBackups(report, fs, of_replica) : std::nullopt;
+    if (!state || fs.has_restoring()) continue;
+    const proto::BackupStatus& status = state->status;
+    if (!status.drill_error().empty()) {
+      check->Add(kWarning, FsName(fs),
+                 fmt::format("the newest backup in its {} could not be restored: {}", where,
+                             ToPrintable(status.drill_error())),
+                 "a damaged backup is replaced automatically, and the drill is repeated within minutes; for "
+                 "missing objects, run 'curvefs fsck'");
+    } else if (state->age && status.drill_due_ns() != 0 &&
+               report.time.ns - status.drill_due_ns() > Duration(std::chrono::days(1)).count()) {
+      check->Add(kWarning, FsName(fs),
+                 fmt::format("the backups in its {} have not been verified for days", where),
+                 WhoFollowsSchedules(fs));
+    }
+    if (state->interval == Duration()) continue;
+    ++count;
+    largest_lag = std::max(largest_lag, state->lag);
+    if (!fs.incremental_backups() && fs.has_s3())
+      check->Add(kNotice, FsName(fs),
+                 "it has the complete backups of version 0.1.0, which are hourly by default",
+                 fmt::format("once you will not roll back, run 'curvefs backup upgrade {}'", fs.fs_name()));
+    if (state->lag <= (of_replica ? 5 : 2) * state->interval + std::chrono::seconds(3)) continue;
+    check->Add(
+        kWarning, FsName(fs),
+        fmt::format(
+            "no backup {}has been completed for {}, although it has changed and one is due every {}{}",
+            of_replica ? "in its replica " : "", FormatDuration(state->lag), FormatDuration(state->interval),
+            status.error().empty() ? "" : "; the last attempt failed: " + ToPrintable(status.error())),
+        (of_replica ? "" : fmt::format("run 'curvefs backup create {}'; ", FsArgument(fs))) +
+            WhoFollowsSchedules(fs));
+  }
+  check->evidence = fmt::format("file systems: {}, largest lag: {}", count, FormatDuration(largest_lag));
+}
 
 void CheckBackups(const ClusterReport& report, HealthCheck* check) {
-  size_t overdue = 0;
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
     CheckRecoveryKey(*fs, usage, check);
-    const uint64_t interval = usage.has_backup_interval_s() ? usage.backup_interval_s()
-                              : fs->has_s3()                ? proto::kDefaultBackupIntervalSeconds
-                                                            : 0;
-    if (interval == 0 || usage.backup_age_s() <= 2 * interval ||
-        !HasChangedSince(report, *fs, usage.backup_snapshot_id()))
-      return;
-    ++overdue;
-    check->Add(
-        kWarning, FsName(*fs),
-        fmt::format("no backup has been completed for {}, although it has changed and one is due every {}",
-                    FormatDuration(std::chrono::seconds(usage.backup_age_s())),
-                    FormatDuration(std::chrono::seconds(interval))),
-        fmt::format("run 'curvefs backup create {}'; {}", FsArgument(*fs), kWhoFollowsSchedules));
   });
-  check->evidence = fmt::format("{} of {} file systems are overdue", overdue, report.file_systems.fs_size());
+  CheckBackupStores(report, /*of_replica=*/false, check);
+}
+
+void CheckReplication(const ClusterReport& report, HealthCheck* check) {
+  CheckBackupStores(report, /*of_replica=*/true, check);
 }
 
 void CheckSnapshots(const ClusterReport& report, HealthCheck* check) {
-  constexpr uint64_t kToleranceSeconds = 600;  // A mount looks once a minute, unless it is writing a backup.
+  constexpr uint64_t kToleranceSeconds = 600;
   size_t scheduled = 0;
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
     for (const proto::FsUsage::ScheduledSnapshots& snapshots : usage.scheduled()) {
       ++scheduled;
-      // A restored file system has only its backup, which is its first snapshot.
-      const uint32_t baseline = std::max(snapshots.newest_id(), usage.backup_snapshot_id() == 1 ? 1U : 0U);
+      const uint32_t baseline = std::max(snapshots.newest_id(), usage.restored_snapshot_id());
       if (snapshots.overdue_s() <= kToleranceSeconds || !HasChangedSince(report, *fs, baseline)) continue;
       check->Add(kWarning, FsName(*fs),
                  fmt::format("it has changed, and its {} snapshot has been overdue for {}", snapshots.kind(),
                              FormatDuration(std::chrono::seconds(snapshots.overdue_s()))),
-                 kWhoFollowsSchedules);
+                 WhoFollowsSchedules(*fs));
     }
   });
   check->evidence = fmt::format("{} of {} schedules are overdue", check->findings.size(), scheduled);
@@ -847,6 +870,7 @@ Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_di
   run("holdings", CheckHoldings);
   run("quotas", [&](const auto&, HealthCheck* check) { CheckQuotas(report, name_directory, check); });
   run("backups", CheckBackups);
+  run("replication", CheckReplication);
   run("snapshots", CheckSnapshots);
   run("file-systems", CheckFileSystems);
   health.level = LevelOf(health.checks);

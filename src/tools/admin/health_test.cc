@@ -125,13 +125,15 @@ TEST_F(HealthTest, DegradedWhileHoldingIsStuck) {
 }
 
 TEST_F(HealthTest, OverdueSchedulesMatterOnlyIfFilesHaveChanged) {
-  report_.file_systems.add_fs()->set_fs_id(4);
+  proto::FsInfo& fs = *report_.file_systems.add_fs();
+  fs.set_fs_id(4);
+  fs.set_state(proto::FS_INITED);
   report_.copysets.mutable_copyset(0)->set_fs_id(4);
   proto::FsUsage& usage = *Replica(1).add_file_system();
   usage.set_fs_id(4);
   usage.set_inodes(0);
   usage.set_backup_interval_s(5);
-  usage.set_backup_age_s(11);
+  usage.set_backup_age_s(14);
   usage.set_changed_after_snapshot_id(0);
   usage.add_scheduled()->set_overdue_s(601);
   EXPECT_EQ(Summary(), "healthy");

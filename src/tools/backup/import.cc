@@ -6,7 +6,9 @@
 #include <filesystem>
 #include <ranges>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
+#include "client/data/parallel_loop.h"
 #include "client/local_state/token_file.h"
 #include "common/base/bytes.h"
 #include "common/base/format.h"
@@ -21,6 +23,7 @@ namespace curvefs::tools {
 namespace {
 
 constexpr size_t kImportBatchBytes = 512 << 10;
+constexpr char kRestoreProgressFile[] = "/restoring";
 
 // The copy is cheap on the same disk, and makes the new directory independent.
 Status CopyObjects(const std::string& from, const std::string& to) {
@@ -66,72 +69,159 @@ Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
 
 Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const OpenBackupOptions& options,
                           OpenedBackup* backup) {
-  ASSIGN_OR_RETURN(backup->manifest, listed.manifest);
-  backup->keys.recovery = options.recovery_key;
-  RETURN_IF_ERROR(fs::AuthenticateBackup(backup->manifest, options.recovery_key));
-  if (!backup->image.ParseFromString(backup->manifest.image()))
-    return {Code::kCorrupt, "its manifest is malformed"};
-  ASSIGN_OR_RETURN(const fs::FsDescription description, DescriptionOfImage(backup->image));
+  ASSIGN_OR_RETURN(const proto::BackupManifest manifest, listed.manifest);
+  backup->keys = {.recovery = options.recovery_key};
+  if (!options.recovery_key.empty() || manifest.recovery_key_id() != 0)
+    RETURN_IF_ERROR(fs::AuthenticateBackup(manifest, backup->keys));
+  proto::FsImage image;
+  if (!image.ParseFromString(manifest.image())) return {Code::kCorrupt, "its manifest is malformed"};
+  ASSIGN_OR_RETURN(const fs::FsDescription description, DescriptionOfImage(image));
+  const bool needs_secret = options.recovery_key.empty() || manifest.format() <= fs::kLastCompleteFormat;
   ASSIGN_OR_RETURN(backup->keys.data,
-                   fs::UnwrapDataKey({description, *options.store.data}, options.secret, /*needed=*/true));
+                   fs::UnwrapDataKey({description, *options.store.data}, options.secret, needs_secret));
   // A directory has no settings that an imported bucket could share.
   const fs::StoreUrl url =
       fs::ResolveStoreUrl({}, /*fresh=*/true, options.store, "").value_or(fs::StoreUrl());
   fs::Buckets buckets(disk, url, options.store);
-  ASSIGN_OR_RETURN(backup->missing, fs::FindMissingData(*backup->store, buckets, backup->manifest,
-                                                        backup->keys, options.progress));
-  const Status& s = backup->missing.status;
+  ASSIGN_OR_RETURN(backup->verified,
+                   fs::VerifyBackup(*backup->store, buckets, listed.id, backup->keys, options.progress));
+  const Status& s = backup->verified.missing;
   if (s.ok() || options.allow_missing_objects) return {};
   return {s.code(), s.message() + " (--allow-missing-objects restores the rest)"};
 }
 
-Status ReadValidRecords(const RecordSource& records, const fs::RecordSink& sink) {
-  constexpr uint64_t kMaxListed = 10;
-  uint64_t skipped = 0;
-  RETURN_IF_ERROR(records([&](std::string_view key, std::string_view value) -> Status {
+// The tokens come from the newest archive that these keys can read.
+Result<proto::BackupSettings> ReadNewestSettings(const OpenedBackup& backup) {
+  const proto::BackupManifest& manifest = backup.verified.reader->manifest();
+  for (const fs::Archive& archive : backup.verified.archives | std::views::reverse) {
+    auto settings = fs::BackupReader::ReadSettings(*backup.store, archive, backup.keys);
+    if (!settings && IsNoReply(settings.error().code())) return settings;
+    if (archive.id < manifest.id()) break;
+    if (!settings || !settings->incremental()) continue;
+    if (manifest.replica_retention_s() != 0) settings->clear_replica();  // This store is the replica.
+    return settings;
+  }
+  return proto::BackupSettings();
+}
+
+// Validates records, and commits them in batches. Not thread-safe.
+class RecordLoader {
+ public:
+  // `skipped` counts the malformed records of all loaders.
+  RecordLoader(const LoadTarget& target, std::atomic<uint64_t>& skipped)
+      : target_(target), skipped_(skipped) {
+    if (target.fs) PutBe(&fs_prefix_, target.fs.value, 4);
+  }
+
+  Status Add(std::string_view key, std::optional<std::string_view> value) {
+    constexpr uint64_t kMaxListed = 10;
     meta::ParsedKey parsed;
-    if (meta::ParseKey(key, &parsed)) {
-      const bool super = parsed.kind == meta::KeyKind::kSuperBlock;
-      if (super ? meta::DecodeSuperBlock(value).has_value() : meta::IsWellFormed(parsed, value))
-        return sink(key, value);
-      if (super || parsed.kind == meta::KeyKind::kPartition)
+    const bool known = meta::ParseKey(key, &parsed),
+               super = known && parsed.kind == meta::KeyKind::kSuperBlock;
+    if (!known || (value && !(super ? meta::DecodeSuperBlock(*value).has_value()
+                                    : meta::IsWellFormed(parsed, *value)))) {
+      if (super || (known && parsed.kind == meta::KeyKind::kPartition))
         return {Code::kCorrupt, fmt::format("the {} of partition {} is malformed; use another backup or dump",
                                             super ? "super block" : "counter record", parsed.partition)};
+      if (++skipped_ <= kMaxListed)
+        LogWarning("skipping a malformed record", {{"inode", parsed.inode}, {"key", HexEncode(key)}});
+      return {};
     }
-    if (++skipped <= kMaxListed)
-      LogWarning("skipping a malformed record", {{"inode", parsed.inode}, {"key", HexEncode(key)}});
+    if (super && target_.fs) return {};
+    key_.assign(fs_prefix_).append(key.substr(fs_prefix_.size()));
+    value ? batch_.Set(key_, *value) : batch_.Del(key_);
+    return batch_.encoded().size() < kImportBatchBytes ? Status() : Flush();
+  }
+
+  Status Flush() {
+    if (!batch_.empty()) RETURN_IF_ERROR(target_.commit(batch_));
+    batch_.Clear();
+    return {};
+  }
+
+ private:
+  const LoadTarget& target_;
+  std::atomic<uint64_t>& skipped_;
+  std::string fs_prefix_, key_;
+  kv::WriteBatch batch_;
+};
+
+// Markers come last, because later records would be treated as changes since the snapshot.
+Status LoadDumpRecords(const Original& original, const LoadTarget& target, std::atomic<uint64_t>& skipped) {
+  RecordLoader loader(target, skipped);
+  std::vector<std::pair<std::string, std::string>> markers;
+  uint64_t records = 0;
+  RETURN_IF_ERROR(original.records([&](std::string_view key, std::string_view value) -> Status {
+    RETURN_IF_ERROR(original.progress(++records));
+    if (meta::KindOfKey(key) != meta::KeyKind::kMarker) return loader.Add(key, value);
+    markers.emplace_back(key, value);
     return {};
   }));
-  if (skipped > 0)
-    LogWarning("skipped malformed records; run 'curvefs fsck --repair' on the new file system",
-               {{"records", skipped}});
+  for (const auto& [key, value] : markers) RETURN_IF_ERROR(loader.Add(key, value));
+  return loader.Flush();
+}
+
+Status LoadBackupRecords(const Original& original, const LoadTarget& target, std::atomic<uint64_t>& skipped) {
+  constexpr uint32_t kThreads = 5;
+  constexpr uint32_t kOnlyLastStep = UINT32_MAX;  // This remains true if the archives have been merged since.
+  const fs::BackupReader& backup = *original.backup;
+  const size_t last = backup.steps() - 1;
+  const size_t first = target.done.steps() == kOnlyLastStep ? last
+                       : target.done.archives() == backup.fingerprint()
+                           ? std::min<size_t>(target.done.steps(), last)
+                           : 0;
+  Mutex mu;  // Guards the following variables.
+  std::set<size_t> finished;
+  size_t next = first;
+  uint64_t records = 0;
+  SteadyTime saved_at = Clock::System().Steady();
+  const auto load = [&](size_t step) -> Status {
+    RecordLoader loader(target, skipped);
+    uint64_t count = 0;
+    RETURN_IF_ERROR(
+        backup.ReadStep(step, [&](auto key, auto value) { return ++count, loader.Add(key, value); }));
+    RETURN_IF_ERROR(loader.Flush());
+    const MutexLock lock(mu);
+    RETURN_IF_ERROR(original.progress(records += count));
+    for (finished.insert(step); finished.erase(next) > 0;) ++next;
+    if (next > last || (next < last && Clock::System().Steady() < saved_at + std::chrono::seconds(1)))
+      return {};
+    saved_at = Clock::System().Steady();
+    proto::RestoreProgress progress;
+    progress.set_backup_id(backup.manifest().id());
+    progress.set_archives(backup.fingerprint());
+    progress.set_steps(next == last ? kOnlyLastStep : static_cast<uint32_t>(next));
+    return target.save(progress);
+  };
+  const size_t serial = std::max(first, backup.parallel_steps());
+  RETURN_IF_ERROR(
+      data::ParallelLoop(kThreads).RunUntilError(serial - first, [&](size_t i) { return load(first + i); }));
+  for (size_t step = serial; step <= last; ++step) RETURN_IF_ERROR(load(step));
   return {};
+}
+
+proto::RestoreProgress ReadRestoreProgress(Disk& disk, const std::string& dir) {
+  proto::RestoreProgress progress;
+  if (!progress.ParseFromString(disk.ReadWholeFile(dir + kRestoreProgressFile, 4096).value_or("")))
+    progress.Clear();
+  return progress;
 }
 
 }  // namespace
 
-Status ImportRecords(const RecordSource& records, FsId fs,
-                     const std::function<Status(const kv::WriteBatch&)>& commit) {
-  std::string fs_prefix, key;
-  if (fs) PutBe(&fs_prefix, fs.value, 4);
-  kv::WriteBatch batch;
-  const auto add = [&](std::string_view original, std::string_view value) -> Status {
-    batch.Set(key.assign(fs_prefix).append(original.substr(fs_prefix.size())), value);
-    if (batch.encoded().size() < kImportBatchBytes) return {};
-    RETURN_IF_ERROR(commit(batch));
-    batch.Clear();
-    return {};
-  };
-  // Markers come last, because later records would be treated as changes since the snapshot.
-  std::vector<std::pair<std::string, std::string>> markers;
-  RETURN_IF_ERROR(ReadValidRecords(records, [&](std::string_view original, std::string_view value) -> Status {
-    if (fs && meta::KindOfKey(original) == meta::KeyKind::kSuperBlock) return {};
-    if (meta::KindOfKey(original) != meta::KeyKind::kMarker) return add(original, value);
-    markers.emplace_back(original, value);
-    return {};
-  }));
-  for (const auto& [original, value] : markers) RETURN_IF_ERROR(add(original, value));
-  return batch.empty() ? Status() : commit(batch);
+Status LoadRecords(const Original& original, const LoadTarget& target) {
+  std::atomic<uint64_t> skipped = 0;
+  RETURN_IF_ERROR(original.backup != nullptr ? LoadBackupRecords(original, target, skipped)
+                                             : LoadDumpRecords(original, target, skipped));
+  original.on_loaded();
+  if (skipped > 0)
+    LogWarning("skipped malformed records; run 'curvefs fsck --repair' on the new file system",
+               {{"records", skipped.load()}});
+  return {};
+}
+
+uint64_t FindInterruptedRestore(Disk& disk, const std::string& dir) {
+  return ReadRestoreProgress(disk, dir).backup_id();
 }
 
 Status ImportStandalone(Disk& disk, const std::string& path, const Original& original,
@@ -150,12 +240,31 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
           fs::ParseDescription(fs::FormatDescription(description), "the description of the file system");
       !readable)
     return readable.error();
-  ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kMustBeEmpty, description,
-                                                   {.command = "load"}, /*read_only=*/false));
+  LoadTarget target{.fs = unchanged ? FsId() : FsId(1), .done = ReadRestoreProgress(disk, path)};
+  const bool resumes =
+      original.backup != nullptr && target.done.backup_id() == original.backup->manifest().id();
+  ASSIGN_OR_RETURN(
+      const auto dir,
+      fs::FsDir::Open(disk, path, resumes ? fs::FsDir::Create::kOrResume : fs::FsDir::Create::kMustBeEmpty,
+                      description, {.command = "load"}, /*read_only=*/false));
   ASSIGN_OR_RETURN(const auto store, OfflineStore::Open(disk, *dir, {.write = true}));
+  Mutex mu;  // Guards `store`.
+  target.commit = [&](const kv::WriteBatch& batch) {
+    const MutexLock lock(mu);
+    return store->Commit(batch);
+  };
+  target.save = [&](const proto::RestoreProgress& progress) -> Status {
+    const MutexLock lock(mu);
+    RETURN_IF_ERROR(store->Sync());
+    return disk.WriteFileAtomically(path + kRestoreProgressFile, progress.SerializeAsString());
+  };
+  if (original.backup != nullptr && !resumes) {
+    target.done.Clear();
+    target.done.set_backup_id(original.backup->manifest().id());
+    RETURN_IF_ERROR(target.save(target.done));
+  }
   if (!unchanged) RETURN_IF_ERROR(WriteSuperBlock(original.image, *store));
-  RETURN_IF_ERROR(ImportRecords(original.records, unchanged ? FsId() : FsId(1),
-                                [&](const kv::WriteBatch& batch) { return store->Commit(batch); }));
+  RETURN_IF_ERROR(LoadRecords(original, target));
   ASSIGN_OR_RETURN(const std::string source,
                    store->view().FirstKey(meta::KindPrefix(FsId(1), PartitionId(0), meta::KeyKind::kSource)));
   if (!source.empty()) RETURN_IF_ERROR(dir->RaiseFormat(fs::kDirFormatWithImports));
@@ -164,38 +273,13 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
     RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));
   if (!recovery_key.empty())
     RETURN_IF_ERROR(fs::WriteSecret(dir->path() + fs::kRecoveryKeyFile, recovery_key));
+  proto::BackupSettings settings;
+  settings.set_incremental(original.settings.incremental());
+  if (original.settings.has_replica()) *settings.mutable_replica() = original.settings.replica();
+  if (settings.incremental()) RETURN_IF_ERROR(fs::WriteBackupSettings(disk, path, settings));
   RETURN_IF_ERROR(dir->MarkReady());
+  (void)disk.Remove(path + kRestoreProgressFile);
   return dir->MarkClean();
-}
-
-Status OpenedBackup::ReadRecords(const fs::RecordSink& sink) const {
-  constexpr SnapshotId kId(1);
-  const FsId fs(1);  // The import replaces it.
-  ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
-  RETURN_IF_ERROR(fs::ReadBackup(
-      *store, manifest, keys, [&](std::string_view record_key, std::string_view value) -> Status {
-        RETURN_IF_ERROR(sink(record_key, value));
-        if (meta::KindOfKey(record_key) != meta::KeyKind::kPartition) return {};
-        const PartitionId partition = meta::PartitionOfKey(record_key);
-        ASSIGN_OR_RETURN(const meta::PartitionRecord counters, meta::DecodePartition(value));
-        RETURN_IF_ERROR(
-            sink(meta::MarkerKey(fs, partition, SnapshotId()), meta::EncodeMarker({.highest = kId})));
-        return sink(meta::MarkerKey(fs, partition, kId),
-                    meta::EncodeMarker({.counters = counters, .secret = std::string(secret.view())}));
-      }));
-  proto::SnapshotCatalog catalog;
-  if (!catalog.mutable_schedule()->ParseFromString(manifest.schedule()))
-    return {Code::kCorrupt, "its manifest is malformed"};
-  catalog.set_last_id(kId.value);
-  proto::Snapshot& snapshot = *catalog.add_snapshot();
-  snapshot.set_id(kId.value);
-  snapshot.set_kind(proto::Snapshot::BACKUP);
-  snapshot.set_state(proto::Snapshot::READY);
-  snapshot.set_created_ns(manifest.created_ns());
-  snapshot.set_backup_id(manifest.id());
-  snapshot.set_uploaded(true);
-  snapshot.set_recovery_key_id(manifest.recovery_key_id());
-  return sink(meta::CatalogKey(fs), catalog.SerializeAsString());
 }
 
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
@@ -206,9 +290,16 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
   const auto newest_first = all | std::views::reverse;
   // A backup that is in progress or was interrupted has never been reported as complete.
   const auto chosen = std::ranges::find_if(newest_first, [&](const fs::ListedBackup& listed) {
-    return options.id != 0 ? listed.id == options.id
-                           : listed.manifest || listed.manifest.error().code() != Code::kNotFound;
+    if (options.id != 0) return listed.id == options.id;
+    const Timestamp created =
+        listed.manifest ? Timestamp{listed.manifest->created_ns()} : fs::TimeOfBackup(listed.id);
+    return (listed.manifest || listed.manifest.error().code() != Code::kNotFound) &&
+           created.sec() <= options.at.value_or(created).sec();
   });
+  if (chosen == newest_first.end() && options.at && !all.empty())
+    return Fail(Code::kNotFound,
+                fmt::format("{} has no backup from {} or earlier; the oldest is from {}", source,
+                            FormatTime(*options.at), FormatTime(fs::TimeOfBackup(all.front().id))));
   if (chosen == newest_first.end()) {
     std::string ids;
     for (const fs::ListedBackup& listed : all) ids += listed.manifest ? fmt::format(" {}", listed.id) : "";
@@ -230,18 +321,24 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
   backup.superseded = std::any_of(newest_first.begin(), chosen,
                                   [](const auto& listed) { return listed.manifest.has_value(); });
   const Status s = VerifyChosenBackup(disk, *chosen, options, &backup);
-  if (s.ok()) return backup;
+  if (s.ok()) {
+    ASSIGN_OR_RETURN(backup.settings, ReadNewestSettings(backup));
+    return backup;
+  }
   if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound && s.code() != Code::kUnsupportedVersion)
     return Fail(s);
-  const auto previous = std::find_if(std::next(chosen), newest_first.end(), [&](const auto& listed) {
-    return listed.manifest && fs::AuthenticateBackup(*listed.manifest, options.recovery_key).ok();
-  });
-  return Fail(s.code() == Code::kNotFound ? Code::kCorrupt : s.code(),
-              fmt::format("backup {} cannot be restored: {}; {}", chosen->id, s.message(),
-                          previous == newest_first.end()
-                              ? fmt::format("there is no earlier backup{}",
-                                            options.recovery_key.empty() ? "" : " with this key")
-                              : fmt::format("the previous one is available with --backup {}", previous->id)));
+  std::string message = fmt::format("backup {} cannot be restored: {}", chosen->id, s.message());
+  if (options.finds_alternative) {
+    const auto intact = std::find_if(std::next(chosen), newest_first.end(), [&](const auto& listed) {
+      return VerifyChosenBackup(disk, listed, options, &backup).ok();
+    });
+    message += intact == newest_first.end()
+                   ? fmt::format("; there is no earlier backup{} that is intact",
+                                 options.recovery_key.empty() ? "" : " with this key")
+                   : fmt::format("; the newest intact one is from {}, and is available with --backup {}",
+                                 FormatTime({intact->manifest->created_ns()}), intact->id);
+  }
+  return Fail(s.code() == Code::kNotFound ? Code::kCorrupt : s.code(), message);
 }
 
 }  // namespace curvefs::tools

@@ -24,43 +24,56 @@ struct Original {
   // If set, a new directory gets `description` and the super block unchanged. Otherwise both are made from
   // `image`, and only the data store and the engine come from `description`.
   bool standalone_dump = false;
-  RecordSource records;
+  RecordSource records;                      // Of a dump.
+  const fs::BackupReader* backup = nullptr;  // Replaces `records`. It must have been scanned.
+  proto::BackupSettings settings;            // The image is ignored.
+  fs::BackupProgress progress = [](uint64_t) { return Status(); };
+  std::function<void()> on_loaded = [] {};  // Called after the last call of `progress`.
 };
 
-// Passes the records to `commit` in batches. Unless `fs` is 0, they get that file system id, and the super
-// block is omitted. Skips malformed records with a warning, or returns kCorrupt if one is indispensable.
-Status ImportRecords(const RecordSource& records, FsId fs,
-                     const std::function<Status(const kv::WriteBatch&)>& commit);
+// The new file system.
+struct LoadTarget {
+  FsId fs;  // Unless it is 0, the records get this id, and the super block is omitted.
+  std::function<Status(const kv::WriteBatch&)> commit;  // Thread-safe.
+  // For a backup: what an earlier run has done, and a function that durably records that after `commit`.
+  proto::RestoreProgress done;
+  std::function<Status(const proto::RestoreProgress&)> save;
+};
 
+// Commits the records in batches, those of a backup from several threads. Skips malformed records with a
+// warning, or returns kCorrupt if one is indispensable.
+Status LoadRecords(const Original& original, const LoadTarget& target);
+
+// Returns the id of the backup whose restore into the directory `dir` was interrupted, or 0.
+uint64_t FindInterruptedRestore(Disk& disk, const std::string& dir);
 // Creates a standalone file system in the missing or empty directory `dir`. If the data store is dir:PATH,
 // the objects in PATH/objects are linked or else copied into `dir`. After a failure, `dir` cannot be mounted.
-// `recovery_key` protects its backups.
+// `recovery_key` protects its backups. An interrupted restore of the same backup continues.
 Status ImportStandalone(Disk& disk, const std::string& dir, const Original& original,
                         const std::string& recovery_key = "");
 
 // A backup that has been verified.
 struct OpenedBackup {
   std::unique_ptr<store::ObjectStore> store;
-  proto::BackupManifest manifest;
-  proto::FsImage image;
   fs::BackupKeys keys;
-  fs::MissingData missing;
+  fs::VerifiedBackup verified;
+  // Those of the newest backup, so that a token that has been revoked since does not return.
+  proto::BackupSettings settings;
   bool superseded = false;  // The store has a newer backup that is complete.
-
-  // The records, followed by a snapshot that continues to protect the objects of the backup.
-  Status ReadRecords(const fs::RecordSink& sink) const;
 };
 
 struct OpenBackupOptions {
-  fs::ObjectsOptions store;  // `data` is s3://BUCKET/PREFIX or dir:PATH.
-  uint64_t id = 0;           // 0 means the newest one that was completed.
+  fs::ObjectsOptions store;     // `data` is s3://BUCKET/PREFIX or dir:PATH.
+  uint64_t id = 0;              // 0 means the newest one that was completed.
+  std::optional<Timestamp> at;  // If set, later backups are ignored.
+  bool finds_alternative = true;
   fs::Secret secret;
   std::string recovery_key;  // If not empty, only a backup that was created with it is accepted.
   bool allow_missing_objects = false;
   fs::BackupProgress progress;
 };
-// Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt
-// and names the previous one.
+// Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt,
+// and with `finds_alternative` it names the newest intact one.
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options);
 
 }  // namespace curvefs::tools

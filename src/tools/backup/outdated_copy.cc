@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "client/features/backup/archive.h"
 #include "common/base/format.h"
 #include "meta/model/keys.h"
 #include "meta/proto/metaserver.pb.h"
@@ -12,11 +13,8 @@ namespace curvefs::tools {
 Status CheckCopyIsCurrent(store::ObjectStore& store,
                           const std::function<Result<std::string>()>& read_catalog) {
   uint64_t newest = 0;
-  RETURN_IF_ERROR(store.List(ObjectId(store::kFirstBackupObjectId), [&](const store::ObjectName& name) {
-    const bool is_manifest = name.block == 0;
-    if (is_manifest) newest = std::max(newest, name.object_id.value - store::kFirstBackupObjectId);
-    return true;
-  }));
+  ASSIGN_OR_RETURN(const std::vector<fs::Archive> archives, fs::ListArchives(store));
+  for (const fs::Archive& archive : archives) newest = archive.has_manifest() ? archive.id : newest;
   if (newest == 0) return {};
   ASSIGN_OR_RETURN(const std::string encoded, read_catalog());
   proto::SnapshotCatalog catalog;

@@ -28,8 +28,8 @@ void BackupSource::AddStoreOptions(Command& command) {
   AddS3CaOption(command, &store.s3_ca);
 }
 
-Result<tools::OpenedBackup> BackupSource::Open(uint64_t id, bool allow_missing_objects) const {
-  tools::OpenBackupOptions options{.store = store, .id = id, .allow_missing_objects = allow_missing_objects};
+Result<tools::OpenedBackup> BackupSource::Open(tools::OpenBackupOptions options) const {
+  options.store = store;
   ASSIGN_OR_RETURN(options.secret, fs::ReadSecret(Disk::Posix(), passphrase_file, rsa_key_file,
                                                   std::getenv(fs::kPassphraseVariable)));
   if (!recovery_key_file.empty()) {
@@ -49,14 +49,14 @@ Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlField
   if (backups.empty())
     return Fail(Code::kNotFound,
                 fmt::format("{} has no backups; check that this is the location of its curvefs.json. A file "
-                            "system in S3 gets its first automatic backup when it is an hour old and mounted",
+                            "system in S3 gets its first automatic backup when it is a minute old",
                             *store.data));
   std::vector<fs::ControlFields> rows;
   for (const fs::ListedBackup& backup : backups) {
     if (fs::FieldOr<uint64_t>(arguments, "id", backup.id) != backup.id) continue;
     rows.push_back(fs::BackupFields(backup));
     if (!backup.manifest || !fs::FlagIn(arguments, "verify")) continue;
-    const Status verified = StatusOnly(Open(backup.id, /*allow_missing_objects=*/false));
+    const Status verified = StatusOnly(Open({.id = backup.id, .finds_alternative = false}));
     if (verified.code() != Code::kCorrupt) RETURN_IF_ERROR(verified);
     if (!verified.ok()) rows.back()["error"] = verified.message();
   }

@@ -16,9 +16,8 @@ struct BackupSource {
   void AddKeyOptions(Command& command);
   void AddStoreOptions(Command& command);
 
-  // Verifies the backup `id`, or the newest if that is 0, and shows the progress. Fails like
-  // tools::OpenBackup.
-  Result<tools::OpenedBackup> Open(uint64_t id, bool allow_missing_objects) const;
+  // Calls tools::OpenBackup with this store and these keys, and shows the progress.
+  Result<tools::OpenedBackup> Open(tools::OpenBackupOptions options) const;
   // Returns the rows that a mount would report for the control command "backup_list" with these arguments.
   Result<std::vector<fs::ControlFields>> List(const fs::ControlFields& arguments) const;
 

@@ -27,6 +27,8 @@ int UmountHelperMain(int argc, char** argv);
 
 // Each of these adds one command, with its subcommands, to `parent`.
 void AddBackupCommand(Command& parent);
+void AddBackupUpgradeCommand(Command& parent);
+void AddReplicaCommand(Command& parent);
 void AddBenchCommand(Command& parent);
 void AddCacheCommand(Command& parent);
 void AddClientCommand(Command& parent);

@@ -52,6 +52,27 @@ void AddS3CaOption(Command& command, config::ValueSink path) {
                     "CA certificates with which this command verifies the S3 server.");
 }
 
+void AddS3Options(Command& command, fs::ObjectsOptions* store, bool creating) {
+  command.BeginSection("S3");
+  command.AddOption("--s3-endpoint", "URL", &store->s3_endpoint,
+                    creating ? "S3 server, as https://HOST or http://HOST:PORT. Defaults to Amazon S3."
+                             : "New address of the S3 server. It must already hold the file system's data.");
+  command.AddOption("--s3-region", "REGION", &store->s3_region,
+                    creating ? "Region of the bucket. Defaults to us-east-1." : "New region of the bucket.");
+  command
+      .AddOption("--s3-style", "STYLE", &store->s3_style,
+                 "Whether the bucket is addressed as HOST/BUCKET or as BUCKET.HOST.")
+      .OneOf({"path", "virtual"});
+  AddS3CaOption(command, &store->s3_ca);
+  command.AddOption(
+      "--s3-sse", "MODE", &store->s3_sse,
+      "Server-side encryption of new objects: s3 (SSE-S3), kms or kms:KEY_ID (SSE-KMS), or default "
+      "for the bucket's own setting.");
+  command.AddOption(
+      "--s3-storage-class", "CLASS", &store->s3_storage_class,
+      "Storage class of new objects, such as STANDARD_IA, or default for the bucket's own setting.");
+}
+
 void AddMdsOptions(Command& command, MdsArgs* args) {
   command.BeginSection("Options");
   AddJsonFlag(command, &args->json);

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "client/stores/objects.h"
 #include "common/net/tls.h"
 #include "tools/admin/cluster.h"
 #include "tools/cli/commands.h"
@@ -28,6 +29,8 @@ void AddTlsOptions(Command& command, net::TlsFiles* tls);
 void AddTokenFileOption(Command& command, config::ValueSink path);
 void AddKeepKeysFlag(Command& command, bool* keep);
 void AddS3CaOption(Command& command, config::ValueSink path);
+// Adds the section with the settings of a bucket that is new (`creating`), or that has moved.
+void AddS3Options(Command& command, fs::ObjectsOptions* store, bool creating);
 // Adds --json, and then a section with --mds, --timeout, --cluster and the TLS options.
 void AddMdsOptions(Command& command, MdsArgs* args);
 

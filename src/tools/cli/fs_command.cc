@@ -2,6 +2,7 @@
 #include <cstdlib>
 #include <memory>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/fs_info.h"
 #include "client/local_state/mount_table.h"
@@ -79,6 +80,7 @@ Json FsToJson(const proto::FsInfo& fs) {
   if (admin::UsesRecoveryKey(fs)) json["recovery_key_confirmed"] = fs.recovery_key().confirmed();
   if (fs.has_volume())
     json["volume"] = {{"size", fs.volume().volume_size()}, {"block_size", fs.volume().block_size()}};
+  if (fs.has_replica()) json["replica"] = fs::ReplicaUrl(fs.replica());
   json["waiting_caches"] = Json::array();
   for (const auto& c : fs.writeback_cache())
     json["waiting_caches"].push_back({{"id", c.id()}, {"host", c.host()}, {"dir", c.dir()}});
@@ -133,6 +135,7 @@ void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* b
   if (fs.has_s3_keys()) table.AddRow("S3 keys", "distributed to read-write mounts");
   if (fs.has_s3_read_keys()) table.AddRow("S3 keys", "distributed to mounts with a read-only token");
   if (fs.has_s3_maintenance_keys()) table.AddRow("S3 keys", "distributed to the maintenance service");
+  if (fs.has_replica()) table.AddRow("replica", fs::ReplicaUrl(fs.replica()));
   table.AddRow("capacity", CapacityText(fs));
   table.AddRow("inodes", fs.inodes() == 0 ? "unlimited" : std::to_string(fs.inodes()));
   table.AddRow("trash",
@@ -331,27 +334,6 @@ void AddLimitOptions(Command& command, admin::FsLimits* limits) {
                     "Limit on the number of files and directories; 0 means no limit.");
   command.AddOption("--trash", "TIME", trash,
                     "How long deleted files stay in /.trash, such as 7d; 0 disables the trash.");
-}
-
-void AddS3Options(Command& command, fs::ObjectsOptions* store, bool creating) {
-  command.BeginSection("S3");
-  command.AddOption("--s3-endpoint", "URL", &store->s3_endpoint,
-                    creating ? "S3 server, as https://HOST or http://HOST:PORT. Defaults to Amazon S3."
-                             : "New address of the S3 server. It must already hold the file system's data.");
-  command.AddOption("--s3-region", "REGION", &store->s3_region,
-                    creating ? "Region of the bucket. Defaults to us-east-1." : "New region of the bucket.");
-  command
-      .AddOption("--s3-style", "STYLE", &store->s3_style,
-                 "Whether the bucket is addressed as HOST/BUCKET or as BUCKET.HOST.")
-      .OneOf({"path", "virtual"});
-  AddS3CaOption(command, &store->s3_ca);
-  command.AddOption(
-      "--s3-sse", "MODE", &store->s3_sse,
-      "Server-side encryption of new objects: s3 (SSE-S3), kms or kms:KEY_ID (SSE-KMS), or default "
-      "for the bucket's own setting.");
-  command.AddOption(
-      "--s3-storage-class", "CLASS", &store->s3_storage_class,
-      "Storage class of new objects, such as STANDARD_IA, or default for the bucket's own setting.");
 }
 
 void AddFsCreateCommand(Command& parent) {

@@ -74,8 +74,8 @@ std::unique_ptr<Command> MakeRootCommand() {
   add_section("Examine a mount", {AddStatsCommand, AddProfileCommand, AddTraceCommand, AddLocksCommand,
                                   AddDoctorCommand, AddBenchCommand});
   add_section("Check, back up and restore",
-              {AddFsckCommand, AddGcCommand, AddBackupCommand, AddRestoreCommand, AddRestoreMdsCommand,
-               AddDumpCommand, AddLoadCommand, AddTakeoverCommand});
+              {AddFsckCommand, AddGcCommand, AddBackupCommand, AddReplicaCommand, AddRestoreCommand,
+               AddRestoreMdsCommand, AddDumpCommand, AddLoadCommand, AddTakeoverCommand});
   add_section("Manage a cluster", {AddFsCommand, AddTopologyCommand, AddPartitionCommand, AddCopysetCommand});
   add_section("Monitor a cluster", {AddStatusCommand, AddOkToStopCommand, AddTopCommand, AddClientCommand,
                                     AddEventsCommand, AddConsoleCommand});

@@ -84,7 +84,8 @@ void AddMaintainCommand(Command& parent) {
   Command& command =
       parent.AddCommand("maintain", "Compact and delete data in the background, without a mount");
   command.SetDescription(
-      "Runs until it is stopped. It deletes freed objects, expires the trash and backups, and compacts files "
+      "Runs until it is stopped. It takes the scheduled snapshots and backups, updates the replica, deletes "
+      "freed objects, expires the trash, and compacts files "
       "that are not encrypted, for each file system whose data store this machine can reach. Each file "
       "system is maintained by one such service at a time. Every metaserver runs one by default, so you need "
       "this command only if the metaservers cannot reach the data store. With TLS, it needs a server's "

@@ -4,7 +4,9 @@
 #include <iostream>
 #include <thread>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
+#include "client/assembly/fs_info.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"
 #include "client/local_state/token_file.h"
@@ -17,6 +19,7 @@
 #include "meta/proto/shared_numbers.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
+#include "tools/admin/replicas.h"
 #include "tools/backup/dump.h"
 #include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
@@ -34,7 +37,7 @@ namespace {
 struct ImportArgs : MdsArgs {
   std::string dir, engine;
   fs::ObjectsOptions store;
-  bool takeover = false, share_keys = false;
+  bool takeover = false, share_keys = false, keep_keys = false;
   std::function<Status()> before_takeover;  // If it is set and fails, the new file system is deleted.
   std::string recovery_key;  // That of the original. If it is empty and one is needed, a new one is created.
   Json result = Json::object();
@@ -69,6 +72,15 @@ void ReportOwnership(ImportArgs& args, const std::string& source) {
                                 data, source));
 }
 
+// A backup has no credentials.
+void ReportReplica(ImportArgs& args, const proto::BackupSettings& settings, const std::string& name) {
+  if (!settings.has_replica()) return;
+  const std::string url = fs::ReplicaUrl(settings.replica());
+  args.Report({{"replica", url}}, fmt::format("its replica is {0}; if that has its own credentials, set them "
+                                              "and run: curvefs replica add {1} {0}",
+                                              url, name));
+}
+
 Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
   if (!args.engine.empty()) {
     ASSIGN_OR_RETURN(original.description.engine, fs::ParseEngine(args.engine));
@@ -92,6 +104,7 @@ Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
         args.dir, fs::kRecoveryKeyFile));
   if (args.takeover && shared_store) RETURN_IF_ERROR(fs::TakeOverStore(Disk::Posix(), args.dir));
   args.Report({{"source", args.dir}, {"writable", true}}, "created the file system in " + args.dir);
+  ReportReplica(args, original.settings, args.dir);
   if (const uint64_t trash = original.image.trash_s(); trash > 0)
     args.Report({{"trash_seconds", trash}},
                 fmt::format("the original had a trash; mount it with --trash {}",
@@ -102,9 +115,13 @@ Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
   return {};
 }
 
-Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const tools::RecordSource& records,
-                     const std::string& source, const std::string& recovery_key,
-                     tools::ClusterAccess* access) {
+// Sets `token_id` to that of access->token, if the file system needs one.
+Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const tools::Original& original,
+                     const std::string& source, const std::string& recovery_key, tools::ClusterAccess* access,
+                     uint32_t* token_id) {
+  if (original.settings.has_replica())
+    RETURN_IF_ERROR(admin::UpdateReplica(cluster, fs.fs_name(), proto::UpdateReplicaRequest::SET,
+                                         original.settings.replica()));
   if (!recovery_key.empty()) {
     const auto stored =
         admin::UpdateRecoveryKey(cluster, fs.fs_name(), {.new_key = recovery_key, .saved_key = recovery_key});
@@ -115,11 +132,13 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
                      admin::CreateToken(cluster, fs.fs_name(), {.comment = "created by a restore"}));
     RETURN_IF_ERROR(token.enforced);
     access->token = token.secret;
+    *token_id = token.info.token_id();
   }
-  return tools::ImportIntoCluster(source, *access, records);
+  RETURN_IF_ERROR(tools::ImportIntoCluster(source, *access, original));
+  return admin::FinishRestore(cluster, fs.fs_name(), original.settings);
 }
 
-// After a failure, the file system is deleted again, without its data.
+// After a failure that a restore cannot continue from, the file system is deleted again, without its data.
 Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original) {
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
   const std::string name = args.fs.empty() ? original.image.name() : args.fs;
@@ -127,9 +146,14 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   tools::ClusterAccess access{
       .tls = args.cluster.tls, .cluster = args.cluster.name, .s3_ca = args.store.s3_ca};
   ASSIGN_OR_RETURN(const proto::FsInfo fs,
-                   admin::CreateFsForImport(cluster, name, original.image, args.store));
-  Status s = FillClusterFs(cluster, fs, original.records, source, args.recovery_key, &access);
+                   admin::CreateFsForImport(cluster, name, original.image, args.store,
+                                            original.backup != nullptr ? original.backup->manifest().id() : 0,
+                                            original.settings.incremental()));
+  uint32_t token_id = 0;
+  Status s = FillClusterFs(cluster, fs, original, source, args.recovery_key, &access, &token_id);
   if (s.ok() && args.before_takeover) s = args.before_takeover();
+  if (fs.has_restoring() && (IsNoReply(s.code()) || s.code() == Code::kStale || s.code() == Code::kBusy))
+    return {s.code(), s.message() + "; repeat the command to continue the restore"};
   if (!s.ok()) {
     if (!admin::DeleteFs(cluster, fs, {}))
       PrintWarning(fmt::format(
@@ -140,16 +164,24 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   const bool invites = NewInvitation(cluster).has_value();
   if (!access.token.empty() && !invites)
     args.Report({{"token", access.token}},
-                "tokens are not restored; this new one has full access: " + access.token);
+                (original.settings.token().empty()
+                     ? "tokens are not restored; this new one has full access: "
+                     : "its tokens are valid again, and this new one has full access: ") +
+                    access.token);
+  ReportReplica(args, original.settings, name);
   if (admin::UsesRecoveryKey(fs) && args.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
   if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(source, access));
   ReportOwnership(args, source);
+  if (!invites && args.share_keys && original.settings.shares_keys() && fs.has_s3()) {
+    if (const Status shared = admin::SetS3Keys(cluster, name, admin::S3KeysUser::kMounts, args.store.s3_ca);
+        !shared.ok())
+      PrintWarning("each client needs its own credentials for the data store: " + shared.message());
+  }
   if (!invites) return {};
   Json invitation = Json::object();
   const std::string offer = OfferMount(cluster, fs, args.share_keys, args.store.s3_ca, &invitation);
   args.Report(invitation, offer);
-  ASSIGN_OR_RETURN(const auto tokens, admin::ListTokens(cluster, name));
-  return admin::RevokeToken(cluster, name, tokens.token(0).token_id());  // That of FillClusterFs.
+  return token_id != 0 ? admin::RevokeToken(cluster, name, token_id) : Status();
 }
 
 // Creates the file system, and prints what the operator must know next. `total_records` is 0 if unknown.
@@ -160,15 +192,18 @@ Status ImportFileSystem(ImportArgs& args, tools::Original original, uint64_t tot
   if (in_s3 && !image.s3_sse().empty()) args.store.s3_sse = image.s3_sse();
   if (in_s3 && !image.s3_storage_class().empty()) args.store.s3_storage_class = image.s3_storage_class();
   uint64_t records = 0;
-  original.records = [&, read = original.records](const fs::RecordSink& sink) {
-    ProgressLine progress("loading");
-    return read([&](std::string_view key, std::string_view value) {
-      if (++records % 4096 == 0) progress.ShowCount(records, total_records, "records");
-      return sink(key, value);
-    });
-  };
-  RETURN_IF_ERROR(args.dir.empty() ? ImportIntoNewClusterFs(args, original)
-                                   : ImportIntoDirectory(args, original));
+  {
+    std::optional<ProgressLine> progress;
+    original.progress = [&](uint64_t done) {
+      if (!progress) progress.emplace("loading");
+      if (done - records > 1 || done % 4096 == 0) progress->ShowCount(done, total_records, "records");
+      records = done;
+      return Status();
+    };
+    original.on_loaded = [&] { progress.reset(); };
+    RETURN_IF_ERROR(args.dir.empty() ? ImportIntoNewClusterFs(args, original)
+                                     : ImportIntoDirectory(args, original));
+  }
   args.Report({{"records", records}}, "loaded " + CountOf(records, "record"));
   if (args.json) PrintJson(args.result);
   return {};
@@ -176,6 +211,7 @@ Status ImportFileSystem(ImportArgs& args, tools::Original original, uint64_t tot
 
 struct LoadArgs : ImportArgs {
   std::string file;
+  std::optional<proto::BackupSettings> settings;  // A dump does not have them.
 };
 
 Status LoadDump(LoadArgs& args) {
@@ -183,6 +219,8 @@ Status LoadDump(LoadArgs& args) {
   if (args.file != "-") file.open(args.file, std::ios::binary);
   if (!file) return FromErrno(errno, "open " + args.file);
   ASSIGN_OR_RETURN(tools::Original original, tools::OpenDump(file.is_open() ? file : std::cin));
+  original.settings.set_incremental(true);
+  if (args.settings) original.settings = *args.settings;
   const fs::StoreUrl& url = original.description.url;
   // A dump lacks the recovery key, so the backups in S3 need a new one.
   if (original.image.require_token() && url.in_s3()) original.standalone_dump = false;
@@ -220,7 +258,6 @@ Result<int> RunLoad(LoadArgs args) {
 
 struct ShareArgs : LoadArgs {
   std::string from;
-  bool keep_keys = false;
 };
 
 // The directory stays locked until it can no longer be mounted, so no change is left behind in it.
@@ -240,6 +277,7 @@ Status RunFsShare(ShareArgs args) {
   args.recovery_key = fs::ReadRecoveryKey(dir + fs::kRecoveryKeyFile).value_or("");
   args.file = dir + "/shared.jsonl";
   args.takeover = true;
+  ASSIGN_OR_RETURN(args.settings, fs::ReadBackupSettings(disk, dir));
   args.share_keys = !args.keep_keys;
   args.before_takeover = [&]() -> Status {
     RETURN_IF_ERROR(disk.Rename(dir + "/curvefs.toml", dir + "/curvefs.toml.shared"));
@@ -260,34 +298,57 @@ Status RunFsShare(ShareArgs args) {
 struct RestoreArgs : ImportArgs {
   BackupSource source;
   uint64_t backup_id = 0;
+  std::optional<std::string> at;
   bool allow_missing_objects = false;
 };
+
+// Returns the backup whose restore into the destination was interrupted, or 0. Meanwhile, another may have
+// become the newest.
+uint64_t FindInterruptedRestore(const RestoreArgs& args) {
+  if (!args.dir.empty()) return tools::FindInterruptedRestore(Disk::Posix(), args.dir);
+  auto cluster = admin::Cluster::Connect(args.cluster);
+  for (const auto all = cluster ? admin::ListFileSystems(*cluster).value_or(proto::ListFsInfoResponse())
+                                : proto::ListFsInfoResponse();
+       const proto::FsInfo& fs : all.fs()) {
+    if (fs.has_restoring() && fs.state() != proto::FS_DELETING &&
+        (args.fs.empty() ? fs::DataStoreText(fs) == args.store.data : fs.fs_name() == args.fs))
+      return fs.restoring().backup_id();
+  }
+  return 0;
+}
 
 Status RunRestore(RestoreArgs args) {
   if (!args.store.data) return {Code::kInvalid, "--from is required; give s3://BUCKET/PREFIX or dir:PATH"};
   RETURN_IF_ERROR(ResolveDestination(args));
   args.source.store.data = fs::AbsoluteStoreUrl(*args.store.data);
   args.store = args.source.store;
-  ASSIGN_OR_RETURN(const tools::OpenedBackup backup,
-                   args.source.Open(args.backup_id, args.allow_missing_objects));
+  if (args.at && args.backup_id != 0) return {Code::kInvalid, "give either --at or --backup"};
+  tools::OpenBackupOptions options{.id = args.backup_id, .allow_missing_objects = args.allow_missing_objects};
+  if (args.at) {
+    ASSIGN_OR_RETURN(options.at, config::ParsePastTime(*args.at, Clock::System().Wall()));
+  }
+  if (options.id == 0) options.id = FindInterruptedRestore(args);
+  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, args.source.Open(std::move(options)));
   args.recovery_key = backup.keys.recovery;
-  const proto::BackupManifest& manifest = backup.manifest;
+  args.share_keys = backup.settings.shares_keys() && !args.keep_keys;
+  const fs::BackupReader& reader = *backup.verified.reader;
+  const proto::BackupManifest& manifest = reader.manifest();
   const Timestamp created{manifest.created_ns()};
   args.Report({{"backup", manifest.id()},
                {"created", JsonTime(created)},
                {"inodes", manifest.inodes()},
-               {"missing_extents", backup.missing.own_extents + backup.missing.imported_extents}},
+               {"missing_extents", backup.verified.missing_extents}},
               fmt::format("restoring backup {} of '{}' from {}, with {}", manifest.id(),
-                          ToPrintable(backup.image.name()), FormatTime(created),
+                          ToPrintable(reader.image().name()), FormatTime(created),
                           CountOf(manifest.inodes(), "inode")));
-  if (const Status& s = backup.missing.status; !s.ok())
+  if (const Status& s = backup.verified.missing; !s.ok())
     PrintWarning(s.message() + "; 'curvefs fsck' lists the files that are affected");
   if (backup.superseded)
     PrintWarning(
         "the store has newer backups, which become unusable once this file system owns the store and deletes "
         "files or runs 'curvefs gc --delete'");
-  const auto records = [&](const fs::RecordSink& sink) { return backup.ReadRecords(sink); };
-  return ImportFileSystem(args, {.image = backup.image, .records = records}, manifest.records());
+  return ImportFileSystem(args, {.image = reader.image(), .backup = &reader, .settings = backup.settings},
+                          reader.records());
 }
 
 void AddImportOptions(Command& command, ImportArgs* args) {
@@ -369,14 +430,17 @@ void AddRestoreCommand(Command& parent) {
       "are "
       "not copied. Without --takeover, the new file "
       "system is read-only and "
-      "cannot harm the original, which makes this a drill. Snapshots and tokens are not restored.\n\nIf the "
+      "cannot harm the original, which makes this a drill. It has the snapshots, the settings and the tokens "
+      "of the original. An interrupted restore continues when it is repeated.\n\nIf the "
       "original is lost, pass --takeover, or run 'curvefs takeover' on the copy later. 'curvefs backup list "
       "URL' lists the backups.");
   command.AddPositional("FS", &args->fs,
                         "A new name or URL, or a missing or empty directory. Default: the original name.");
   command.AddOption("--from", "URL", &args->store.data,
-                    "The data store: s3://BUCKET/PREFIX (or gs:// or az://) or dir:PATH.");
+                    "The data store or its replica: s3://BUCKET/PREFIX (or gs:// or az://) or dir:PATH.");
   command.AddOption("--backup", "ID", &args->backup_id, "The backup to restore. Default: the newest.");
+  command.AddOption("--at", "TIME", &args->at,
+                    "Restore the state as of a time, or of an age such as '10 minutes ago'.");
   command.AddOption("--standalone", "DIR", &args->dir,
                     "Restore into this missing or empty directory instead of a cluster.");
   command.AddFlag("--takeover", &args->takeover,
@@ -384,6 +448,7 @@ void AddRestoreCommand(Command& parent) {
   command.AddFlag("--allow-missing-objects", &args->allow_missing_objects,
                   "Restore even if some file data is missing from the store or from an imported bucket.");
   args->source.AddKeyOptions(command);
+  AddKeepKeysFlag(command, &args->keep_keys);
   AddImportOptions(command, args.get());
   command.BeginSection("S3");
   args->source.AddStoreOptions(command);
@@ -391,6 +456,7 @@ void AddRestoreCommand(Command& parent) {
                      "Try the newest backup.");
   command.AddExample("curvefs restore --from s3://bucket/home --mds mds1:8300 --takeover",
                      "Recover on a new cluster.");
+  command.AddExample("curvefs restore --from s3://bucket/home --at '10 minutes ago' home-earlier");
   command.SetAction([args] { return RunRestore(*args); });
 }
 

@@ -23,8 +23,8 @@ namespace {
 
 struct SnapshotArgs {
   std::string path, name, other;
-  std::optional<uint64_t> hourly, daily, weekly, backups, id;
-  std::optional<std::string> every, since;
+  std::optional<uint64_t> hourly, daily, weekly, id;
+  std::optional<std::string> every, keep, since;
   bool all = false, json = false;
   BackupSource source;
 };
@@ -46,8 +46,9 @@ Json FieldsToJson(const fs::ControlFields& fields) {
     const Timestamp time{static_cast<int64_t>(NumberIn(fields, name + "_ns"))};
     if (json.erase(name + "_ns") > 0) json[name] = time.ns == 0 ? Json() : Json(JsonTime(time));
   }
-  if (json.erase("backup_interval_s") > 0)
-    json["backup_interval_seconds"] = NumberIn(fields, "backup_interval_s");
+  for (const std::string name : {"backup_interval", "backup_retention"}) {
+    if (json.erase(name + "_s") > 0) json[name + "_seconds"] = NumberIn(fields, name + "_s");
+  }
   if (fields.contains("path")) json["path"] = PathIn(fields);
   return json;
 }
@@ -141,12 +142,18 @@ Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
 
 Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
   fs::ControlFields changes;
-  for (const auto& [name, value] : {std::pair("hourly", args.hourly), std::pair("daily", args.daily),
-                                    std::pair("weekly", args.weekly), std::pair("backups", args.backups)}) {
+  for (const auto& [name, value] :
+       {std::pair("hourly", args.hourly), std::pair("daily", args.daily), std::pair("weekly", args.weekly)}) {
     if (value) changes[name] = *value;
   }
-  if (args.backups == 0)
-    return {Code::kInvalid, "--keep must be at least 1; use --every off to stop automatic backups"};
+  if (args.keep) {
+    const auto count = config::ParseCount(*args.keep);
+    ASSIGN_OR_RETURN(const Duration age, count ? Duration() : config::ParseDuration(*args.keep));
+    const uint64_t value = count.value_or(static_cast<uint64_t>(age / std::chrono::seconds(1)));
+    if (value == 0)
+      return {Code::kInvalid, "--keep must be at least 1 or 1s; use --every off to stop automatic backups"};
+    changes[count ? "backups" : "backup_retention_s"] = value;
+  }
   if (args.every) {
     ASSIGN_OR_RETURN(const Duration every,
                      *args.every == "off" ? Duration() : config::ParseDuration(*args.every));
@@ -163,15 +170,20 @@ Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
                   NumberIn(schedule, "hourly"), NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"),
                   interval == 0 ? "on request"
                                 : "every " + config::FormatExactDuration(std::chrono::seconds(interval)),
-                  NumberIn(schedule, "backups")));
+                  NumberIn(schedule, "backups") != 0
+                      ? std::to_string(NumberIn(schedule, "backups"))
+                      : "them for " + config::FormatExactDuration(
+                                          std::chrono::seconds(NumberIn(schedule, "backup_retention_s")))));
   return {};
 }
 
 Status RunBackupCreate(Connections& connections, const SnapshotArgs& args) {
   ASSIGN_OR_RETURN(const auto backup, CallFileSystem(connections, args, {"backup_create", {}}, "backing up"));
-  PrintResult(args.json, FieldsToJson(backup),
-              fmt::format("created backup {} with {} in {}\n", NumberIn(backup, "id"),
-                          CountOf(NumberIn(backup, "inodes"), "inode"), SizeIn(backup, "stored_bytes")));
+  PrintResult(
+      args.json, FieldsToJson(backup),
+      fmt::format("created backup {} with {} in {}{}\n", NumberIn(backup, "id"),
+                  CountOf(NumberIn(backup, "inodes"), "inode"),
+                  FlagIn(backup, "incremental") ? "a delta of " : "", SizeIn(backup, "stored_bytes")));
   return {};
 }
 
@@ -415,7 +427,8 @@ void AddSnapshotCommand(Command& parent) {
       .SetDescription(
           "RETAINED is the data that the snapshot has and the live file system does not. UNIQUE is the part "
           "of it that "
-          "no other snapshot or backup has, which deleting the snapshot returns.");
+          "no other snapshot or backup has. Deleting the snapshot returns it, once no retained backup "
+          "contains the snapshot.");
   AddPathCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
                  "curvefs snapshot delete /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the snapshot.")
@@ -430,7 +443,7 @@ void AddSnapshotCommand(Command& parent) {
   Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
                                      &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
   schedule.SetDescription(
-      "The mounts follow the schedule. A count of 0 stops taking snapshots of that kind, and leaves the "
+      "A count of 0 stops taking snapshots of that kind, and leaves the "
       "existing ones.");
   schedule.AddOption("--hourly", "N", &args->hourly, "Take a snapshot every hour, and retain the last N.");
   schedule.AddOption("--daily", "N", &args->daily, "Take a snapshot every day, and retain the last N.");
@@ -442,7 +455,8 @@ void AddBackupCommand(Command& parent) {
   Command& group = parent.AddCommand("backup", "Back up the metadata into the data store");
   group.SetDescription(
       "With a backup, the data store is enough for 'curvefs restore', with the recovery key if the file "
-      "system requires tokens. If the data is in S3, the mounts create one every hour.");
+      "system requires tokens. If the data is in S3, one is created in every minute in which something has "
+      "changed.");
   group.AddExample("curvefs backup create /mnt");
   AddPathCommand(group, args, "create", "Create a backup now", &RunBackupCreate,
                  "curvefs backup create /mnt");
@@ -463,10 +477,12 @@ void AddBackupCommand(Command& parent) {
   }
   args->source.AddKeyOptions(verify);
   Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
-                                     &RunSchedule, "curvefs backup schedule /mnt --every 6h --keep 28");
+                                     &RunSchedule, "curvefs backup schedule /mnt --every 5m --keep 7d");
   schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");
-  schedule.AddOption("--keep", "N", &args->backups,
-                     "Number of backups to retain, including manual ones. Default: 24.");
+  schedule.AddOption("--keep", "TIME", &args->keep,
+                     "How long a backup is retained, or a number of backups. After an hour only hourly ones "
+                     "remain, and after a day only daily ones. Default: 1d.");
+  AddBackupUpgradeCommand(group);
 }
 
 void AddCloneCommand(Command& parent) {

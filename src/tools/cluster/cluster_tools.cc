@@ -162,12 +162,17 @@ Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& ac
   return GcCluster(*cluster.state, Clock::System(), *cluster.opened.store, options);
 }
 
-Status ImportIntoCluster(const std::string& source, const ClusterAccess& access,
-                         const RecordSource& records) {
+Status ImportIntoCluster(const std::string& source, const ClusterAccess& access, const Original& original) {
   ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
   ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(*cluster.state));
-  return ImportRecords(records, cluster.state->fs(),
-                       [&](const kv::WriteBatch& batch) { return lock->Write(batch); });
+  const auto save = [&](const proto::RestoreProgress& progress) {
+    proto::UpdateFsInfoRequest request;
+    request.set_fs_name(cluster.info.fs_name());
+    *request.mutable_restoring() = progress;
+    return StatusOnly(cluster.mds->Call<proto::UpdateFsInfoResponse>("MdsService/UpdateFsInfo", request));
+  };
+  return LoadRecords(original, {cluster.state->fs(), std::bind_front(&RepairLock::Write, lock.get()),
+                                cluster.info.restoring(), save});
 }
 
 Status DumpCluster(const std::string& source, const ClusterAccess& access, std::ostream& out) {

@@ -45,7 +45,7 @@ Status CheckClusterCopyIsCurrent(const std::string& source, const ClusterAccess&
 Status TakeOverClusterStore(const std::string& source, const ClusterAccess& access);
 
 // Writes the records into a file system that has just been created with admin::CreateFsForImport.
-Status ImportIntoCluster(const std::string& source, const ClusterAccess& access, const RecordSource& records);
+Status ImportIntoCluster(const std::string& source, const ClusterAccess& access, const Original& original);
 
 // Like Dump, for a cluster file system, which may be in use. The dump shows one instant.
 Status DumpCluster(const std::string& source, const ClusterAccess& access, std::ostream& out);

@@ -2,10 +2,13 @@
 
 #include <utility>
 
+#include "client/assembly/backup_settings.h"
+#include "client/assembly/cluster_data.h"
 #include "client/features/snapshots/snapshots.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/config/values.h"
+#include "tools/admin/replicas.h"
 #include "tools/console/assets.h"
 
 namespace curvefs::console {
@@ -73,17 +76,24 @@ Json QuotasToJson(admin::NamespaceInspector& inspector, const admin::ClusterRepo
   return json;
 }
 
-Json RetentionToJson(const proto::FsInfo& fs, const proto::InspectRetentionResponse& retention) {
+Json RetentionToJson(const admin::ClusterReport& report, const proto::FsInfo& fs,
+                     const proto::InspectRetentionResponse& retention) {
   Json json{{"snapshots", Json::array()},
             {"backups", Json::array()},
             {"trash_seconds", fs.trash_s()},
             {"trash_entries", retention.trash_entries()},
             {"trash_truncated", retention.trash_truncated()}};
+  if (const auto state = admin::DescribeBackups(report, fs, /*of_replica=*/false))
+    json["backup"] = admin::BackupStateToJson(*state);
+  if (const auto state = admin::DescribeBackups(report, fs, /*of_replica=*/true)) {
+    json["replica"] = admin::BackupStateToJson(*state);
+    json["replica"]["url"] = fs::ReplicaUrl(fs.replica());
+  }
   for (const proto::Snapshot& s : retention.catalog().snapshot()) {
     const Json created = JsonTime({s.created_ns()});
     if (client::IsVisible(s))
       json["snapshots"].push_back({{"name", ToPrintable(s.name())}, {"created", created}});
-    if (s.uploaded() && s.state() == proto::Snapshot::READY)
+    if (s.uploaded() && s.replica_id() == 0 && s.state() != proto::Snapshot::DELETING)
       json["backups"].push_back(
           {{"id", s.backup_id()},
            {"created", created},
@@ -175,7 +185,7 @@ Result<Json> Console::ServeApi(const net::HttpRequest& request) {
       const proto::FsInfo* info = sample->report.FindFs(static_cast<uint32_t>(fs));
       if (info == nullptr) return Fail(Code::kNotFound, "there is no such file system");
       ASSIGN_OR_RETURN(const auto retention, inspector.Retention(info->fs_id()));
-      return RetentionToJson(*info, retention);
+      return RetentionToJson(sample->report, *info, retention);
     }
     ASSIGN_OR_RETURN(const uint64_t inode, NumberParameter(request, "inode"));
     ASSIGN_OR_RETURN(const auto directory, inspector.UsageBelow(static_cast<uint32_t>(fs), inode));

@@ -54,17 +54,6 @@ Status ReadPinned(client::ConsistentCut& cut, FsId fs, const client::PageVisitor
   });
 }
 
-// Returns the object that an extent, a loan or a saved version refers to, or 0.
-ObjectId ObjectOfRecord(std::string_view raw, std::string_view value) {
-  meta::ParsedKey key;
-  if (!meta::ParseKey(raw, &key)) return {};
-  if (key.kind == KeyKind::kChunk || key.kind == KeyKind::kLoan)
-    return meta::DecodeChunk(key.inode, key.sequence, value).value_or(meta::ChunkRecord()).object_id;
-  if (key.kind != KeyKind::kVersion) return {};
-  const auto extent = meta::DecodeVersion(raw, value).value_or(meta::Version()).PinnedExtent();
-  return extent ? extent->object_id : ObjectId();
-}
-
 }  // namespace
 
 Result<client::ConsistentCut> ClusterState::Connect() {
@@ -100,7 +89,8 @@ Result<client::ConsistentCut> ClusterState::Connect() {
 
 // Transactions are not drained, because only a write could end one that its client has abandoned.
 Status ClusterState::Pin(client::ConsistentCut& cut, Duration hold) {
-  RETURN_IF_ERROR(cut.ForAll([&](Member& member) { return member.Pause(hold, /*drain=*/false); }));
+  RETURN_IF_ERROR(cut.ForAll(
+      [&](Member& member) { return member.Pause(hold, client::ConsistentCut::Prepare::kRecall); }));
   RETURN_IF_ERROR(cut.ForAll(&Member::Resume));
   if (!options_.find) return {};
   ASSIGN_OR_RETURN(options_.routes, options_.find());
@@ -155,8 +145,8 @@ Result<std::unordered_set<uint64_t>> ClusterState::ReferencedObjects(
   const auto begin = [&] { object_ids.clear(); };
   RETURN_IF_ERROR(ReadAll(min_tenure, begin, [&](const auto& page) {
     for (const auto& pair : page.pair()) {
-      const ObjectId id = ObjectOfRecord(pair.key(), pair.value());
-      if (id && candidates.contains(id.value)) object_ids.insert(id.value);
+      const auto extent = meta::ExtentInRecord(pair.key(), pair.value());
+      if (extent && candidates.contains(extent->object_id.value)) object_ids.insert(extent->object_id.value);
     }
     return Status();
   }));

@@ -26,8 +26,9 @@ class OfflineStore {
   const kv::View& view() const { return *store_; }
   const kv::JournalRecovery& recovery() const { return recovery_; }
 
-  // Appends `batch` to the journal and applies it. It is durable after Finish.
+  // Appends `batch` to the journal and applies it. It is durable after Sync or Finish.
   Status Commit(const kv::WriteBatch& batch);
+  Status Sync() { return journal_->Sync(journal_->last()); }
   // Syncs the journal and writes a checkpoint.
   Status Finish();
 

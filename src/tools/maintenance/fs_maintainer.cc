@@ -6,11 +6,10 @@
 #include <algorithm>
 #include <utility>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/cluster_generation.h"
 #include "client/assembly/data_stack.h"
-#include "client/features/backup/backup.h"
-#include "client/features/snapshots/cluster_snapshots.h"
 #include "client/features/volumes/volume_space.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
@@ -85,23 +84,67 @@ Status CheckMaintainable(const proto::FsInfo& fs, const fs::ObjectsOptions& stor
   return {Code::kAccessDenied, fs.directory() + " belongs to another user"};
 }
 
+Result<std::shared_ptr<fs::MetadataGeneration>> OpenGeneration(admin::Cluster& cluster,
+                                                               const proto::FsInfo& fs,
+                                                               const std::string& token) {
+  const admin::ClusterOptions& connection = cluster.options();
+  ASSIGN_OR_RETURN(auto servers, client::ParseMdsList(connection.mds));
+  return fs::MakeClusterGeneration({.name = fmt::format("mds://{}/{}", connection.mds, fs.fs_name()),
+                                    .fs = FsId(fs.fs_id()),
+                                    .mds = std::move(servers),
+                                    .cluster = connection.name,
+                                    .tls = connection.tls,
+                                    .token = token});
+}
+
+Result<std::unique_ptr<client::ClusterMeta>> OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs,
+                                                          const MaintainerOptions& options) {
+  client::ClusterMetaOptions to;
+  to.find = [&mds = cluster.mds(), id = fs.fs_id()] { return client::FindRoutes(mds, id); };
+  ASSIGN_OR_RETURN(to.routes, to.find());
+  to.token_propagation = kServiceTokenPropagation;
+  to.delegations.enabled = false;
+  to.client.leases = false;
+  to.client.fs = FsId(fs.fs_id());
+  to.client.cluster = cluster.options().name;
+  to.client.owner = std::string(proto::kMaintenanceOwnerPrefix) + options.name;
+  to.client.token = options.token;
+  to.client.timeout = cluster.options().timeout;
+  ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(cluster.options().tls));
+  return client::ClusterMeta::Open(std::move(to));
+}
+
+fs::BackupService::Options BackupOptionsOf(admin::Cluster& cluster, const proto::FsInfo& fs,
+                                           const MaintainerOptions& options) {
+  const auto read_settings = [&cluster, id = FsId(fs.fs_id()),
+                              options]() -> Result<fs::BackupService::Settings> {
+    ASSIGN_OR_RETURN(auto settings, fs::FetchBackupSettings(cluster.mds(), id, options.token));
+    if (auto keys = options.replica_keys()) *settings.stored.mutable_replica_keys() = *std::move(keys);
+    return settings;
+  };
+  const auto open_replica = [&cluster, fs,
+                             options](const proto::BackupSettings& settings) -> Result<fs::OpenedObjects> {
+    ASSIGN_OR_RETURN(auto generation, OpenGeneration(cluster, fs, options.token));
+    return fs::OpenReplicaStore(Disk::Posix(), settings, {.s3_ca = options.store.s3_ca},
+                                std::move(generation));
+  };
+  return {.in_s3 = fs.has_s3(),
+          .on_volume = fs.has_volume(),
+          .read_settings = read_settings,
+          .open_replica = open_replica};
+}
+
 // ---- Lifetime
 
 FsMaintainer::FsMaintainer(MaintainerOptions options, Counters& counters)
     : options_(std::move(options)), counters_(counters) {}
 
 Status FsMaintainer::OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs) {
-  const admin::ClusterOptions& connection = cluster.options();
-  const std::string source = fmt::format("mds://{}/{}", connection.mds, fs.fs_name());
-  ASSIGN_OR_RETURN(auto servers, client::ParseMdsList(connection.mds));
-  ASSIGN_OR_RETURN(auto generation, fs::MakeClusterGeneration({.name = source,
-                                                               .fs = FsId(fs.fs_id()),
-                                                               .mds = std::move(servers),
-                                                               .cluster = connection.name,
-                                                               .tls = connection.tls,
-                                                               .token = options_.token}));
-  ASSIGN_OR_RETURN(opened_, fs::OpenDataStore(Disk::Posix(), fs, options_.store, /*read_only=*/false,
-                                              std::move(generation)));
+  ASSIGN_OR_RETURN(const auto generation, OpenGeneration(cluster, fs, options_.token));
+  const std::string source = generation->name();
+  ASSIGN_OR_RETURN(opened_,
+                   fs::OpenDataStore(Disk::Posix(), fs, options_.store, /*read_only=*/false, generation));
+  uncoded_store_ = opened_.store.get();
   RETURN_IF_ERROR(opened_.writable);
   if (!fs.codes().encrypted_with().empty()) return {};  // Deleting needs no codecs.
   ASSIGN_OR_RETURN(const fs::FsDescription description, fs::DescriptionOf(fs));
@@ -112,28 +155,20 @@ Status FsMaintainer::OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs)
   return {};
 }
 
-Status FsMaintainer::OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs) {
-  client::ClusterMetaOptions to;
-  to.find = [&mds = cluster.mds(), id = fs.fs_id()] { return client::FindRoutes(mds, id); };
-  ASSIGN_OR_RETURN(to.routes, to.find());
-  to.token_propagation = kServiceTokenPropagation;
-  to.delegations.enabled = false;
-  to.client.leases = false;
-  to.client.fs = FsId(fs.fs_id());
-  to.client.cluster = cluster.options().name;
-  to.client.owner = std::string(proto::kMaintenanceOwnerPrefix) + options_.name;
-  to.client.token = options_.token;
-  to.client.timeout = cluster.options().timeout;
-  ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(cluster.options().tls));
-  ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
-  return {};
-}
-
 Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster, const proto::FsInfo& fs,
                                                          MaintainerOptions options, Counters& counters) {
   std::unique_ptr<FsMaintainer> self(new FsMaintainer(std::move(options), counters));
   RETURN_IF_ERROR(self->OpenStore(cluster, fs));
-  RETURN_IF_ERROR(self->OpenMetadata(cluster, fs));
+  ASSIGN_OR_RETURN(self->meta_, OpenMetadata(cluster, fs, self->options_));
+  const auto on_trash_step = [&counters, throttle = self->options_.throttle](uint64_t removed) {
+    counters.trash_entries_removed += removed;
+    throttle((removed + 1) * kTrashEntryCost);
+  };
+  self->maintainer_ = std::make_unique<fs::Maintainer>(
+      self->snapshots_.emplace(*self->meta_), *self->meta_, *self->uncoded_store_, self->meta_->clock(),
+      fs::Maintainer::Options{.backups = BackupOptionsOf(cluster, fs, self->options_),
+                              .on_trash_step = on_trash_step,
+                              .spare_long_jobs = self->options_.spare_long_jobs});
   self->opened_.ownership->Start(/*advance_now=*/false);
   if (fs.has_volume()) {
     // A rewrite must not wait for space, because the same thread has to free it.
@@ -165,6 +200,8 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
 }
 
 FsMaintainer::~FsMaintainer() {
+  if (maintainer_ && maintainer_->busy()) Cancel();
+  maintainer_.reset();
   data_.reset();
   if (opened_.ownership) opened_.ownership->Finish();
   if (meta_) meta_->Stop();
@@ -172,6 +209,7 @@ FsMaintainer::~FsMaintainer() {
 }
 
 void FsMaintainer::Cancel() {
+  maintainer_->Cancel();
   meta_->Stop();
   if (space_) space_->CancelWaits();
   opened_.give_up();
@@ -204,18 +242,14 @@ Result<bool> FsMaintainer::FreeSpace() {
 
 void FsMaintainer::BeginPass() {
   partitions_ = meta_->KnownPartitions(/*refresh=*/true);
-  trash_.emplace(*meta_, fs::TrashCutoff(meta_->clock().Wall(), trash_retention_));
-  phase_ = Phase::kBackups;
+  maintainer_->ExpireTrash(trash_retention_);
+  phase_ = data_ ? Phase::kChunks : Phase::kDone;
   skipped_chunks_ = false;
 }
 
 Status FsMaintainer::ContinuePass() {
   if (!chunks_.empty()) return CompactNextChunk();
   switch (phase_) {
-    case Phase::kBackups:
-      return ExpireBackups();
-    case Phase::kTrash:
-      return ExpireTrash();
     case Phase::kChunks:
       return ScanChunks(partitions_.back());
     case Phase::kPacks:
@@ -223,29 +257,6 @@ Status FsMaintainer::ContinuePass() {
     case Phase::kDone:
       break;
   }
-  return {};
-}
-
-// The mount that creates a backup may not be allowed to delete the old ones.
-Status FsMaintainer::ExpireBackups() {
-  phase_ = Phase::kTrash;
-  client::ClusterSnapshots snapshots(*meta_);
-  RETURN_IF_ERROR(fs::ExpireBackups({snapshots, *opened_.store}));
-  return client::PurgeSnapshots(snapshots, [this] {
-    options_.throttle(kChunkCheckCost);
-    return false;
-  });
-}
-
-Status FsMaintainer::ExpireTrash() {
-  const Result<uint64_t> removed = trash_->Step();
-  if (!removed || trash_->done()) {
-    trash_.reset();
-    phase_ = data_ ? Phase::kChunks : Phase::kDone;
-  }
-  if (!removed) return removed.error();
-  counters_.trash_entries_removed += *removed;
-  options_.throttle((*removed + 1) * kTrashEntryCost);
   return {};
 }
 

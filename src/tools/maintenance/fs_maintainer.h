@@ -1,6 +1,5 @@
-// FsMaintainer is a client of one cluster file system that only does maintenance: it deletes freed objects,
-// reclaims volume space, expires backups and the trash, compacts fragmented chunks and repacks underused
-// packs.
+// FsMaintainer is a client of one cluster file system that only does maintenance: it hosts the Maintainer,
+// deletes freed objects, reclaims volume space, compacts fragmented chunks and repacks underused packs.
 //
 // It is not a mount: the MDS does not record it, and it takes neither read leases nor delegations. Every step
 // is one that a mount could take, so it may be killed at any time. See ADR 0044.
@@ -15,7 +14,8 @@
 #include <vector>
 
 #include "client/data/data_cache.h"
-#include "client/features/trash/trash_expiry.h"
+#include "client/features/maintenance/maintainer.h"
+#include "client/features/snapshots/cluster_snapshots.h"
 #include "client/features/volumes/space_manager.h"
 #include "client/meta/cluster_meta.h"
 #include "client/meta/freed_objects.h"
@@ -37,7 +37,19 @@ struct MaintainerOptions {
   fs::ObjectsOptions store;
   // Called after each piece of work with its cost in bytes. It blocks to enforce the rate limit.
   std::function<void(uint64_t bytes)> throttle;
+  std::function<std::optional<proto::S3Keys>()> replica_keys;
+  std::shared_ptr<std::atomic<int>> spare_long_jobs;  // See Maintainer::Options.
 };
+
+// The parts of a maintenance client, which the move to a replica uses too. `cluster` must outlive the
+// results.
+Result<std::shared_ptr<fs::MetadataGeneration>> OpenGeneration(admin::Cluster& cluster,
+                                                               const proto::FsInfo& fs,
+                                                               const std::string& token);
+Result<std::unique_ptr<client::ClusterMeta>> OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs,
+                                                          const MaintainerOptions& options);
+fs::BackupService::Options BackupOptionsOf(admin::Cluster& cluster, const proto::FsInfo& fs,
+                                           const MaintainerOptions& options);
 
 // Returns an error if this process cannot maintain `fs`, without using a token. The reasons are
 // a data store that is unreachable, and a data directory of another user.
@@ -58,7 +70,9 @@ class FsMaintainer {
   // any.
   Result<bool> FreeSpace();
 
-  // A pass expires backups and the trash. Unless the data is encrypted, it then scans each partition for
+  fs::Maintainer& maintainer() { return *maintainer_; }
+
+  // A pass has the Maintainer expire the trash. Unless the data is encrypted, it scans each partition for
   // chunks and packs to rewrite.
   void BeginPass();
   // Takes a bounded step of the pass. After an error, the next call continues the pass.
@@ -73,13 +87,10 @@ class FsMaintainer {
 
  private:
   class Index;
-  enum class Phase { kBackups, kTrash, kChunks, kPacks, kDone };
+  enum class Phase { kChunks, kPacks, kDone };
 
   FsMaintainer(MaintainerOptions options, Counters& counters);
   Status OpenStore(admin::Cluster& cluster, const proto::FsInfo& fs);
-  Status OpenMetadata(admin::Cluster& cluster, const proto::FsInfo& fs);
-  Status ExpireBackups();
-  Status ExpireTrash();
   Status ScanChunks(PartitionId partition);
   Status CompactNextChunk();
   Status Repack(PartitionId partition);
@@ -90,11 +101,13 @@ class FsMaintainer {
   Duration trash_retention_{};
   bool uploads_pending_ = false;  // Some write-back cache may have objects that the store lacks.
   bool logged_rewrite_failure_ = false;
-  std::optional<fs::TrashExpiry> trash_;  // Set in Phase::kTrash.
 
   // Each member uses those above it.
   fs::OpenedObjects opened_;
+  store::ObjectStore* uncoded_store_ = nullptr;  // A layer of `opened_.store`.
   std::unique_ptr<client::ClusterMeta> meta_;
+  std::optional<client::ClusterSnapshots> snapshots_;
+  std::unique_ptr<fs::Maintainer> maintainer_;
   std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
   std::unique_ptr<client::FreedObjects> freed_;
   std::unique_ptr<Index> index_;

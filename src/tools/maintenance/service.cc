@@ -58,21 +58,24 @@ Service::Service(admin::Cluster& cluster, ServiceOptions options)
     : cluster_(cluster),
       options_(std::move(options)),
       claimant_(RandomClaimant()),
-      limiter_(options_.bytes_per_second) {
+      limiter_(options_.bytes_per_second),
+      spare_long_jobs_(std::make_shared<std::atomic<int>>(options_.workers)) {
   threads_.emplace_back([this] { RunCoordinator(); });
   for (uint32_t i = 0; i < options_.workers; ++i) threads_.emplace_back([this] { RunWorker(); });
 }
 
 Service::~Service() {
-  std::vector<EntryPtr> claimed;
+  std::vector<EntryPtr> all, claimed;
   std::vector<std::shared_ptr<FsMaintainer>> working;
   {
     const MutexLock lock(mu_);
     stop_ = true;
     changed_.NotifyAll();
     for (const auto& [id, entry] : entries_) {
+      all.push_back(entry);
       if (std::exchange(entry->claim, Entry::Claim::kNone) != Entry::Claim::kNone) claimed.push_back(entry);
-      if (entry->visiting && entry->maintainer) working.push_back(entry->maintainer);
+      if (entry->maintainer && (entry->visiting || entry->maintainer->maintainer().busy()))
+        working.push_back(entry->maintainer);
     }
   }
   for (const auto& maintainer : working) maintainer->Cancel();
@@ -80,6 +83,9 @@ Service::~Service() {
   (void)std::ranges::all_of(claimed, [this](const EntryPtr& entry) { return SendClaim(*entry).ok(); });
   cluster_.mds().Stop();
   for (std::thread& thread : threads_) thread.join();
+  // Their jobs use the other members.
+  working.clear();
+  for (const EntryPtr& entry : all) CloseMaintainer(*entry);
 }
 
 bool Service::SleepUntil(SteadyTime time) {
@@ -102,12 +108,17 @@ Status Service::SendClaim(Entry& entry) {
     if (entry.claim != Entry::Claim::kNone) status.set_worker(ToAscii(options_.name));
     if (entry.claim != Entry::Claim::kHeld) status.set_obstacle(ToAscii(entry.obstacle));
     status.set_fragmented_chunks(entry.queued_chunks);
+    status.set_follows_schedules(true);
     if (!entry.token.empty()) request.set_token_hash(net::TokenHash(entry.token));
   }
   const auto reply =
       cluster_.mds().Call<proto::ClaimMaintenanceResponse>("MdsService/ClaimMaintenance", request);
   const MutexLock lock(mu_);
   if (reply && reply->has_s3_keys()) entry.s3_keys = reply->s3_keys();
+  if (reply && !request.status().worker().empty()) {
+    entry.replica_keys = reply->has_replica_keys() ? std::optional(reply->replica_keys()) : std::nullopt;
+    entry.settings_digest = reply->settings_digest();
+  }
   if (reply) return {};
   if (!IsNoReply(reply.error().code())) entry.claim = Entry::Claim::kNone;
   return reply.error();
@@ -132,6 +143,7 @@ Status Service::UpdateEntries() {
         entry->due = Now();
       entry->info = fs;
       entry->listed = true;
+      if (fs.moving() || fs.has_restoring()) continue;  // A worker ends the claim.
       const bool stuck = entry->visiting && Now() - entry->progress_at > kMaxStepTime;
       const bool unexplained = fs.maintenance().worker().empty() && fs.maintenance().obstacle().empty();
       if (entry->claim != Entry::Claim::kNone ? !stuck : unexplained && !entry->obstacle.empty())
@@ -189,6 +201,7 @@ Status Service::Acquire(Entry& entry, const proto::FsInfo& fs) {
   RETURN_IF_ERROR(claim(Entry::Claim::kHeld, std::move(token)));
   LogInfo("started maintaining a file system", {{"fs", fs.fs_name()}});
   entry.passed.reset();
+  entry.next_poll = {};
   return {};
 }
 
@@ -214,7 +227,12 @@ Duration Service::Decline(Entry& entry, const Status& why) {
 // ---- Visits
 
 Result<std::shared_ptr<FsMaintainer>> Service::OpenMaintainer(Entry& entry, const proto::FsInfo& fs) {
-  MaintainerOptions options{.name = options_.name, .store = StoreOptions(entry)};
+  MaintainerOptions options{
+      .name = options_.name, .store = StoreOptions(entry), .spare_long_jobs = spare_long_jobs_};
+  options.replica_keys = [this, &entry] {
+    const MutexLock lock(mu_);
+    return entry.replica_keys;
+  };
   options.throttle = [this, &entry](uint64_t bytes) {
     const SteadyTime resume = limiter_.Charge(bytes, Now());
     {
@@ -238,14 +256,53 @@ void Service::CloseMaintainer(Entry& entry) {
   std::shared_ptr<FsMaintainer> closing;  // Destroyed after the lock is released.
   const MutexLock lock(mu_);
   closing.swap(entry.maintainer);
-  if (closing && closing->in_pass()) entry.passed.reset();
+  if (closing && (closing->in_pass() || closing->maintainer().busy())) entry.passed.reset();
+  if (closing && (closing->maintainer().busy() || closing->maintainer().has_results())) entry.next_poll = {};
   entry.queued_chunks = 0;
+}
+
+void Service::CloseMaintainerUnlessBusy(Entry& entry) {
+  {
+    const MutexLock lock(mu_);
+    if (entry.maintainer &&
+        (entry.maintainer->maintainer().busy() || entry.maintainer->maintainer().has_results()))
+      return;
+  }
+  CloseMaintainer(entry);
 }
 
 bool Service::HasTooManyClients() const {
   const MutexLock lock(mu_);
   return std::ranges::count_if(entries_, [](const auto& e) { return e.second->maintainer != nullptr; }) >
          kMaxIdleClients;
+}
+
+// Lets the Maintainer look for work if something has changed or is due.
+Status Service::FollowSchedules(Entry& entry, const proto::FsInfo& fs, const admin::Backlog& backlog) {
+  std::tuple<uint64_t, uint64_t, uint64_t> state;
+  {
+    const MutexLock lock(mu_);
+    state = {backlog.fingerprint, backlog.saved_versions, entry.settings_digest};
+    const bool changed = entry.polled != state;
+    for (auto& since : entry.unprotected) {
+      if (changed && since == Timestamp()) since = Clock::System().Wall();
+    }
+    const bool wanted = entry.maintainer ? changed || entry.maintainer->maintainer().has_results()
+                                         : changed && Now() - entry.polled_at >= kMinPassPause;
+    if (!wanted && Now() < entry.next_poll) return {};
+  }
+  ASSIGN_OR_RETURN(const std::shared_ptr<FsMaintainer> opened, OpenMaintainer(entry, fs));
+  RETURN_IF_ERROR(opened->ApplySettings(fs));
+  fs::Maintainer::Backlog unprotected;
+  ASSIGN_OR_RETURN(entry.next_poll, opened->maintainer().Poll(&unprotected));
+  entry.polled = state;
+  entry.polled_at = entry.worked_at = Now();
+  const MutexLock lock(mu_);
+  // After a quiet time, the lag starts with the first change.
+  for (size_t i = 0; i < unprotected.size(); ++i)
+    entry.unprotected[i] =
+        unprotected[i] > Timestamp() ? std::max(unprotected[i], entry.unprotected[i]) : unprotected[i];
+  return {};
 }
 
 // Works for one time slice. Returns true if more work is ready.
@@ -255,6 +312,7 @@ Result<bool> Service::Maintain(Entry& entry, const proto::FsInfo& fs, admin::Bac
     entry.routes_at = Now();
   }
   ASSIGN_OR_RETURN(const admin::Backlog backlog, reader.Read(fs.fs_id(), *entry.routes));
+  RETURN_IF_ERROR(FollowSchedules(entry, fs, backlog));
   bool in_pass;
   {
     const MutexLock lock(mu_);
@@ -266,7 +324,7 @@ Result<bool> Service::Maintain(Entry& entry, const proto::FsInfo& fs, admin::Bac
                         (entry.passed != state || Now() >= entry.next_pass + kMaxPassPause);
   bool freeing = backlog.freed_objects > 0 || backlog.unclaimed_accounts > 0;
   if (!freeing && !in_pass && !pass_due) {
-    if (Now() - entry.worked_at > kCloseAfterIdle) CloseMaintainer(entry);
+    if (Now() - entry.worked_at > kCloseAfterIdle) CloseMaintainerUnlessBusy(entry);
     return false;
   }
 
@@ -305,8 +363,17 @@ Duration Service::Visit(Entry& entry, admin::BacklogReader& backlog) {
     held = entry.claim == Entry::Claim::kHeld;
     listed = entry.listed;
   }
-  if (!held || !listed) CloseMaintainer(entry);
-  if (!listed) return kVisitInterval;
+  const bool in_transit = fs.moving() || fs.has_restoring();
+  if (!held || !listed || in_transit) CloseMaintainer(entry);
+  // A move waits until the service has said that it has stopped.
+  if (in_transit && (held || fs.maintenance().worker() == ToAscii(options_.name))) {
+    {
+      const MutexLock lock(mu_);
+      entry.claim = Entry::Claim::kNone;
+    }
+    (void)SendClaim(entry);
+  }
+  if (!listed || in_transit) return kVisitInterval;
   if (!held) {
     const std::string& worker = fs.maintenance().worker();
     if (!worker.empty()) return kVisitInterval;
@@ -321,7 +388,7 @@ Duration Service::Visit(Entry& entry, admin::BacklogReader& backlog) {
   const Result<bool> more = Maintain(entry, fs, backlog);
   if (more) {
     entry.failures = 0;
-    if (!*more && HasTooManyClients()) CloseMaintainer(entry);
+    if (!*more && HasTooManyClients()) CloseMaintainerUnlessBusy(entry);
     return *more ? Duration() : kVisitInterval;
   }
   ++counters_.errors;
@@ -360,6 +427,7 @@ void Service::RunWorker() {
 
 std::string Service::MetricsText() const {
   uint64_t maintained = 0, declined = 0, chunks = 0, objects = 0;
+  std::array<std::map<std::string, double>, 2> lags;  // By BackupService::Target and file system.
   {
     const MutexLock lock(mu_);
     for (const auto& [id, entry] : entries_) {
@@ -368,6 +436,15 @@ std::string Service::MetricsText() const {
       declined += entry->claim == Entry::Claim::kNone && !entry->obstacle.empty();
       chunks += held ? entry->queued_chunks : 0;
       objects += held ? entry->freed_objects : 0;
+      // A service that has declined goes on reporting, because the backups have probably stopped.
+      for (size_t i = 0;
+           i < lags.size() && entry->listed && (held || entry->info.maintenance().worker().empty()); ++i) {
+        if (const auto since = entry->unprotected[i])
+          lags[i][entry->info.fs_name()] =
+              *since == Timestamp()
+                  ? 0
+                  : std::max<double>(static_cast<double>(Clock::System().Wall().sec() - since->sec()), 0);
+      }
     }
   }
   MetricsPage page;
@@ -387,6 +464,12 @@ std::string Service::MetricsText() const {
   add("rewrites_total", "Committed rewrites of chunks, by compaction or repacking.", counters_.rewrites);
   add("rewritten_bytes_total", "Data that compaction and repacking have written.", counters_.rewritten_bytes);
   add("errors_total", "Visits to a file system that ended with an error.", counters_.errors);
+  page.Begin("curvefs_backup_lag_seconds", "gauge",
+             "The age of the oldest change that the newest backup may lack.");
+  for (const auto& [fs, lag] : lags[fs::BackupService::kDataStore]) page.Sample({{"fs", fs}}, lag);
+  page.Begin("curvefs_replica_lag_seconds", "gauge",
+             "The age of the oldest change that the replica may lack.");
+  for (const auto& [fs, lag] : lags[fs::BackupService::kReplica]) page.Sample({{"fs", fs}}, lag);
   return page.text();
 }
 

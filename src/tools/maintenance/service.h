@@ -15,10 +15,10 @@
 #include <vector>
 
 #include "common/base/mutex.h"
+#include "common/base/rate_limiter.h"
 #include "tools/admin/backlog.h"
 #include "tools/admin/cluster.h"
 #include "tools/maintenance/fs_maintainer.h"
-#include "tools/maintenance/rate_limiter.h"
 
 namespace curvefs::maintenance {
 
@@ -48,8 +48,10 @@ class Service {
     enum class Claim { kNone, kTentative, kHeld } claim = Claim::kNone;
     std::string obstacle;  // Why this service has declined the file system.
     std::string token;     // Empty until the data store has been checked.
-    std::optional<proto::S3Keys> s3_keys;
-    bool listed = true;  // The file system still exists.
+    std::optional<proto::S3Keys> s3_keys, replica_keys;
+    uint64_t settings_digest = 0;
+    fs::Maintainer::Backlog unprotected;  // For the metrics.
+    bool listed = true;                   // The file system still exists.
     bool visiting = false;
     SteadyTime due{}, progress_at{};
     uint64_t queued_chunks = 0, freed_objects = 0;
@@ -59,7 +61,9 @@ class Service {
     std::optional<client::Routes> routes;
     SteadyTime routes_at{}, worked_at{}, pass_began{}, next_pass{};
     std::optional<std::pair<uint64_t, int64_t>>
-        passed;             // The fingerprint and the trash period of the last pass.
+        passed;  // The fingerprint and the trash period of the last pass.
+    std::optional<std::tuple<uint64_t, uint64_t, uint64_t>> polled;  // What had changed by the last poll.
+    SteadyTime polled_at{}, next_poll{};
     uint32_t failures = 0;  // Consecutive failed visits.
     uint32_t declines = 0;  // Since work last succeeded.
   };
@@ -73,8 +77,10 @@ class Service {
   Duration Visit(Entry& entry, admin::BacklogReader& backlog);
   Status Acquire(Entry& entry, const proto::FsInfo& fs);
   Result<bool> Maintain(Entry& entry, const proto::FsInfo& fs, admin::BacklogReader& reader);
+  Status FollowSchedules(Entry& entry, const proto::FsInfo& fs, const admin::Backlog& backlog);
   Result<std::shared_ptr<FsMaintainer>> OpenMaintainer(Entry& entry, const proto::FsInfo& fs);
   void CloseMaintainer(Entry& entry);
+  void CloseMaintainerUnlessBusy(Entry& entry);
   bool HasTooManyClients() const;
   Duration Decline(Entry& entry, const Status& why);
   fs::ObjectsOptions StoreOptions(Entry& entry);
@@ -85,6 +91,7 @@ class Service {
   const uint64_t claimant_;
   RateLimiter limiter_;
   Counters counters_;
+  const std::shared_ptr<std::atomic<int>> spare_long_jobs_;
 
   Mutex claim_mu_ CURVEFS_ACQUIRED_BEFORE(mu_);  // Held during a claim, so that claims arrive in order.
   mutable Mutex mu_;

@@ -157,8 +157,8 @@ class FaultProxy(_Proxy):
         do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
 
     def __init__(self, box, upstream, every=0, faults=(), hold=None, deny=None):
-        self.injected, self.throttle = [], None
-        self._every, self._hold, self._deny = every, hold, deny
+        self.injected, self.throttle, self.deny = [], None, deny
+        self._every, self._hold = every, hold
         # Only the first cycle can include the black hole, because a client needs many seconds to give up.
         self._faults = itertools.chain(faults, itertools.cycle(self.QUICK_FAULTS))
         self._requests = itertools.count(1)
@@ -168,7 +168,7 @@ class FaultProxy(_Proxy):
     def next_fault(self, request_line):
         if (throttle := self.throttle) and re.search(throttle, request_line):
             return "SlowDown"
-        if self._deny and re.search(self._deny, request_line):
+        if (deny := self.deny) and re.search(deny, request_line):
             return "AccessDenied"
         with self._lock:
             if self._hold and re.search(self._hold, request_line):

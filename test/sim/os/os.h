@@ -27,7 +27,7 @@ using namespace std::chrono_literals;  // NOLINT: nearly every file of the simul
 
 using Time = Duration;  // True time since the start of the simulation.
 inline constexpr Time kNever = Time::max();
-inline constexpr Duration kWallClockAtStart = 1'800'000'000s;
+inline constexpr Duration kWallClockAtStart = 1'800'000'000s - 40s;  // Most runs reach the next hour.
 
 struct Machine {
   // Returns whether packets from this machine currently arrive at `other`.

@@ -62,7 +62,9 @@ class Snapshots {
     const Status status = StatusOnly(mount.Command("snapshot_create", {{"name", Base64Encode(copy.name)}}));
     copy.taken.end = os::Now();
     CheckCommand(status);
-    if (status.ok()) copies_.push_back(copy);
+    if (!status.ok()) return;
+    copies_.push_back(copy);
+    system_.snapshots[copy.name] = copy.taken;
   }
 
   Status Clone(Mount& mount, const Copy& snapshot) {
@@ -96,18 +98,6 @@ class Snapshots {
   std::vector<Copy> copies_;
   int last_number_ = 0;
 };
-
-Status TakeBackup(System& system, Mount& mount) {
-  const os::Time begin = os::Now();
-  RETURN_IF_ERROR(StatusOnly(mount.Command("schedule", {{"backups", uint64_t{2}}})));
-  ASSIGN_OR_RETURN(const fs::ControlFields backup, mount.Command("backup_create"));
-  const uint64_t id = fs::NumberIn(backup, "id");
-  for (const auto& [other, taken] : system.backups) {
-    if (other >= id && taken.end < begin) os::Abort("wrong order: a restore would prefer an earlier backup");
-  }
-  system.backups[id] = {begin, os::Now()};
-  return {};
-}
 
 Status SetQuota(Mount& mount) {
   ASSIGN_OR_RETURN(const uint64_t directory,
@@ -268,8 +258,7 @@ void StartAdministration(System& system) {
   };
   if (scenario().Enables("snapshots", 2))
     system.Repeat("snapshots", 10s, std::bind_front(&Snapshots::Step, Snapshots(system)));
-  if (scenario().store() == Scenario::kS3 && scenario().Enables("backups", 3))
-    on_mounts("backup", std::bind_front(&TakeBackup, std::ref(system)));
+  StartBackups(system);
   if (scenario().quotas()) on_mounts("quota", &SetQuota);
   if (scenario().Enables("compaction", 3)) {
     on_files("compact", [](Mount& mount, uint64_t inode) {

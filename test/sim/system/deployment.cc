@@ -106,7 +106,8 @@ Deployment::Deployment() {
   CreateFileSystem(*this);
   for (int number = early + 1; number <= count; ++number)
     servers.push_back(metaservers.emplace_back(StartMetaserver(number, addresses, os::Between(1s, 20s))));
-  if (scenario().Enables("maintenance", 2)) servers.emplace_back(new MaintenanceHost(*this))->Start();
+  if (scenario().replica() || scenario().Enables("maintenance", 2))
+    servers.emplace_back(new MaintenanceHost(*this))->Start();
   for (int number = 1; scenario().cache_group() && number <= scenario().Choose("cache_nodes", {0, 1, 2, 3});
        ++number)
     cache_nodes.emplace_back(new CacheNode(number, *this))->Start();

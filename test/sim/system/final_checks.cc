@@ -2,78 +2,9 @@
 #include "common/base/format.h"
 #include "test/sim/system/data_store.h"
 #include "test/sim/system/system.h"
-#include "tools/admin/access.h"
-#include "tools/admin/file_systems.h"
 
 namespace curvefs::sim {
 namespace {
-
-// Creates a file system from `image`, in the cluster or on a host of its own, and verifies its files.
-void CheckCopy(System& system, tools::Original image, System::Interval taken, bool takes_over) {
-  static int copies = 0;
-  const std::string name = fmt::format("copy{}", ++copies);
-  auto* copy = new Deployment(system.deployment);
-  auto* mount = new Mount(name, *copy);
-  if (copy->servers.empty() || os::Chance(0.7)) {
-    copy->servers.clear();
-    copy->source = "/" + name;
-    image.description.url =
-        Must(fs::ResolveStoreUrl({}, /*fresh=*/true, copy->store, copy->source), "name the store");
-    Must(tools::ImportStandalone(mount->disk, copy->source, image), "restore into a directory");
-  } else {
-    admin::Cluster cluster = copy->Connect();
-    copy->source = fmt::format("mds://{}/{}", copy->mds_addresses, name);
-    if (Must(admin::CreateFsForImport(cluster, name, image.image, copy->store), "create " + name)
-            .require_token())
-      copy->access.token =
-          Must(admin::CreateToken(cluster, name, {.serve_cache = true}), "create a token").secret;
-    Must(tools::ImportIntoCluster(copy->source, copy->access, image.records), "restore into the cluster");
-  }
-  if (takes_over)
-    Must(copy->servers.empty() ? fs::TakeOverStore(mount->disk, copy->source)
-                               : tools::TakeOverClusterStore(copy->source, copy->access),
-         "take over the store");
-  mount->Start();
-  Must(system.Verify({*mount, "", taken.begin, taken.end}), "read a restored file system");
-  Must(mount->Unmount(), "unmount a restored file system");
-  os::Count("checked: restored file system");
-}
-
-// The bucket retains no old versions of these objects, so files, snapshots and backups can lose them.
-bool IsUnversioned(const std::string& message) {
-  return message.contains(fmt::format("the imported object s3://bucket/{}/", kUnversionedPrefix));
-}
-
-// Restores each retained backup, and reads it.
-void CheckBackups(System& system) {
-  const Deployment& original = system.deployment;
-  tools::OpenBackupOptions options{.store = original.store,
-                                   .secret = original.codecs.secret,
-                                   .allow_missing_objects = true,
-                                   .progress = [](uint64_t) { return Status(); }};
-  if (!original.access.token.empty()) {
-    admin::Cluster cluster = original.Connect();
-    options.recovery_key =
-        Must(admin::UpdateRecoveryKey(cluster, Deployment::kFsName, {}), "get the recovery key");
-  }
-  const auto store = Must(fs::OpenStoreOfUnknownFs(Disk::Posix(), options.store), "open the data store");
-  bool retained = system.backups.empty();
-  const auto backups = Must(fs::ListBackups(*store), "list the backups");
-  for (const fs::ListedBackup& listed : backups) {
-    if (!listed.manifest) continue;
-    retained = retained || listed.id >= system.backups.rbegin()->first;
-    options.id = listed.id;
-    const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
-    if (const fs::MissingData& missing = backup.missing;
-        missing.own_extents > 0 || !(missing.status.ok() || IsUnversioned(missing.status.message())))
-      os::Abort("a backup lacks data: " + missing.status.message());
-    if (!system.backups.contains(listed.id)) continue;
-    CheckCopy(system,
-              {.image = backup.image, .records = [&](const auto& sink) { return backup.ReadRecords(sink); }},
-              system.backups[listed.id], /*takes_over=*/&listed == &backups.back());
-  }
-  if (!retained) os::Abort("the newest backup is missing");
-}
 
 Result<tools::GcReport> CollectGarbage(System& system) {
   if (scenario().store() == Scenario::kVolume) return {};
@@ -211,14 +142,12 @@ void CheckFinalState(System& system) {
     SurviveDisaster(system);
     CheckMounts(system);
   }
+  const bool deletes = scenario().Enables("delete_everything", 4);
+  if (system.has_replica) deletes ? RemoveReplica(system) : AwaitReplica(system);
   for (Mount* mount : system.mounts) Must(mount->Unmount(), "unmount " + mount->machine.name);
   system.deployment.AwaitHealth();
   CheckUnmounted(system, MayHaveLeaked(system));
-  if (scenario().Enables("delete_everything", 4)) {
-    CheckThatAllSpaceIsFreed(system);
-  } else if (scenario().store() == Scenario::kS3) {
-    CheckBackups(system);
-  }
+  deletes ? CheckThatAllSpaceIsFreed(system) : CheckBackups(system);
 }
 
 }  // namespace curvefs::sim

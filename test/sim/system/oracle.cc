@@ -43,7 +43,7 @@ void CheckCommand(const Status& status) {
 
 bool Change::IsRequiredIn(const View& view) const {
   if (durable <= view.begin) return true;
-  if (mount->disturbed) return mount->Confirms(begun, closed, view.begin);
+  if (mount->disturbed || view.after_crash) return mount->Confirms(begun, closed, view.begin);
   return (view.live() && &view.mount == mount ? acknowledged : closed) <= view.begin;
 }
 

@@ -28,6 +28,7 @@ struct View {
   std::string root;
   os::Time begin, end = os::kNever;
   const Mount::File* mapped = nullptr;  // If set, the view has only this file, and shows its cached pages.
+  bool after_crash = false;             // It need not have the changes that were not durable.
 };
 
 // The progress of one change. Each time is that at which the corresponding call returned.

@@ -33,6 +33,7 @@ class Scenario {
   bool writeback() { return store() == kS3 && Enables("writeback", 4); }
   bool disk_cache() { return writeback() || Enables("disk_cache", 4); }
   bool cache_group() { return !standalone() && store() == kS3 && Enables("cache_group", 3); }
+  bool replica() { return store() != kDirectory && Enables("replica", 4); }
   bool quotas() { return Enables("quotas", 4); }
   bool accountant() { return Enables("accountant", 4); }  // It has a quota that restricts no other program.
   bool kernel_caches() { return Enables("kernel_caches", 2); }

@@ -29,13 +29,27 @@ struct System {
   struct Interval {
     os::Time begin, end;
   };
-  std::map<uint64_t, Interval> backups;  // When each backup of the administrator was taken, by id.
+  std::map<uint64_t, Interval> backups;       // When each backup of the administrator was taken, by id.
+  std::map<std::string, Interval> snapshots;  // Likewise, by name.
+  bool has_replica = false;
+  os::Time replicated_at{};  // The replica has everything that was durable at this time.
 };
 
 // Injects faults until the system is stopping. Each fault is temporary.
 void StartFaults(System& system);
 // Takes snapshots and backups, and runs other administrative commands, until the system is stopping.
 void StartAdministration(System& system);
+// Sets the schedule of the backups, may add a replica, and compares deltas with full archives until the
+// system is stopping.
+void StartBackups(System& system);
+// Waits until the replica has all changes. The mounts must be idle and synced.
+void AwaitReplica(System& system);
+void RemoveReplica(System& system);
+// Restores some of the retained backups, and reads them. The file system must be unmounted.
+void CheckBackups(System& system);
+// Returns whether a message is about imported objects whose old versions the bucket does not retain. Files,
+// snapshots and backups can lose those.
+bool IsUnversioned(const std::string& message);
 // Causes one of the losses of docs/disaster-recovery.md, or none, and follows its runbook. The mounts must be
 // idle and synced.
 void SurviveDisaster(System& system);

@@ -5,8 +5,8 @@
 
 #include "client/commands/buckets/export_target.h"
 #include "client/commands/buckets/transfer.h"
+#include "client/features/maintenance/maintainer.h"
 #include "client/features/snapshots/snapshot_meta.h"
-#include "client/features/snapshots/snapshot_service.h"
 #include "common/base/format.h"
 #include "common/base/hash.h"
 #include "common/base/log.h"
@@ -93,7 +93,7 @@ Status CheckNotImported(FileSystem& fs, const cloud::Location& target, const Obj
             fmt::format("{} is the source of an import, and {} has its data in {}; export to another prefix",
                         target.ToString(), owner, ToPrintable(url))};
   };
-  client::SnapshotClient& client = fs.snapshots().client();
+  client::SnapshotClient& client = fs.maintainer().snapshots().client();
   ASSIGN_OR_RETURN(const SnapshotId snapshot, present.Get());
   ASSIGN_OR_RETURN(const auto partitions, client.ListPartitions());
   for (const PartitionId partition : partitions) {
@@ -231,7 +231,7 @@ class Exporter {
   // system shows that by having that snapshot, or its receipt. One that was restored to an earlier time has
   // neither.
   Status Begin(InodeId dir, bool live) {
-    ASSIGN_OR_RETURN(const auto catalog, client::ReadCatalog(fs_.snapshots().client()));
+    ASSIGN_OR_RETURN(const auto catalog, client::ReadCatalog(fs_.maintainer().snapshots().client()));
     const auto time_of = [&](uint32_t id) {
       const auto found = std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::id);
       return found != catalog.snapshot().end() ? found->created_ns() : 0;
@@ -532,7 +532,7 @@ class Exporter {
   const Bucket& bucket_;
   TemporarySnapshot& present_;
   Transfer transfer_;
-  client::SnapshotReader reader_{fs_.snapshots().client()};
+  client::SnapshotReader reader_{fs_.maintainer().snapshots().client()};
   SnapshotId snapshot_;
   std::optional<ExportTarget> target_;
 
@@ -561,7 +561,7 @@ Result<ControlFields> ExportTree(FileSystem& fs, const ExportOptions& options, C
     return Fail(Code::kInvalid,
                 fmt::format("{} overlaps the data store of this file system; export to another prefix",
                             address.url()));
-  TemporarySnapshot present(fs.snapshots());
+  TemporarySnapshot present(fs.maintainer().snapshots());
   return Exporter(fs, options, bucket, present, progress).Run();
 }
 

@@ -8,7 +8,7 @@
 #include "client/commands/buckets/imported_links.h"
 #include "client/commands/buckets/imported_xattrs.h"
 #include "client/commands/buckets/source_tree.h"
-#include "client/features/snapshots/snapshot_service.h"
+#include "client/features/maintenance/maintainer.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"
 #include "common/base/hash.h"
@@ -655,7 +655,7 @@ class Importer {
 
   FileSystem& fs_;
   client::MetaClient& meta_ = fs_.meta();
-  client::SnapshotClient& client_ = fs_.snapshots().client();
+  client::SnapshotClient& client_ = fs_.maintainer().snapshots().client();
   const meta::FsContext context_ = client_.context();
   const ImportOptions& options_;
   const std::string url_;
@@ -692,7 +692,8 @@ Result<ControlFields> CopyImportedData(FileSystem& fs, InodeId top, const PathFi
                                        ControlProgress& progress) {
   constexpr uint64_t kBatchChunks = 4'096, kBatchBytes = uint64_t{2} << 30;
   Transfer transfer(progress, {"copied_bytes", "failed"}, /*verbose=*/false);
-  const uint64_t losses = fs.vfs().CountLosses(), chunk_size = fs.snapshots().client().context().chunk_size;
+  const uint64_t losses = fs.vfs().CountLosses(),
+                 chunk_size = fs.maintainer().snapshots().client().context().chunk_size;
   struct Chunk {
     std::string path;
     uint64_t bytes = 0;

@@ -1,244 +1,198 @@
 #include "client/features/backup/backup.h"
 
-#include <openssl/hmac.h>
-#include <openssl/sha.h>
-#include <zstd.h>
-
 #include <algorithm>
-#include <ctime>
-#include <map>
-#include <unordered_set>
+#include <ranges>
 
-#include "common/base/bytes.h"
-#include "common/base/format.h"
+#include "client/features/backup/backup_records.h"
+#include "common/base/hash.h"
 #include "common/net/recovery_key.h"
-#include "common/net/token.h"
-#include "meta/kv/scratch_memory.h"
 #include "meta/model/delegation.h"
-#include "meta/model/snapshots.h"
 
 namespace curvefs::fs {
 namespace {
 
-constexpr uint32_t kBackupFormat = 1, kBackupFormatWithRecoveryKey = 2, kBackupFormatWithImports = 3;
-// A mount that cannot delete lets this many expired backups wait for a client that can. Beyond that it
-// releases their snapshots, because the catalog is limited.
-constexpr uint32_t kMaxUndeletedBackups = 100;
-// A part ends with the first record beyond this size, so it fits into an object even if it does not compress.
-constexpr size_t kBackupPartBytes = 2 << 20;
-constexpr size_t kMaxBackupPartBytes = kBackupPartBytes + kMaxKey + kMaxValue + 8;
-static_assert(ZSTD_COMPRESSBOUND(kMaxBackupPartBytes) + Gcm::kTagBytes < kMaxObjectData);
+using proto::Snapshot;
+using proto::SnapshotCatalog;
 
-// Index 0 is the manifest, and the parts follow.
-store::ObjectName BackupObjectName(uint64_t backup, size_t index, FsId fs) {
-  return {.object_id = ObjectId(store::kFirstBackupObjectId + backup),
-          .block = static_cast<uint32_t>(index),
-          .fs = fs};
+bool IsBackupIn(const Snapshot& snapshot, uint64_t replica_id) {
+  return snapshot.kind() == Snapshot::BACKUP && snapshot.replica_id() == replica_id &&
+         snapshot.state() != Snapshot::DELETING;
 }
 
-uint64_t BackupIdAt(Timestamp time) {
-  const time_t seconds = time.sec();
-  tm parts{};
-  char text[32];
-  std::strftime(text, sizeof text, "%Y%m%d%H%M%S", ::gmtime_r(&seconds, &parts));
-  return std::strtoull(text, nullptr, 10);
-}
-
-std::optional<Gcm> CipherOf(const proto::BackupManifest& manifest, const BackupKeys& keys) {
-  if (!keys.data && keys.recovery.empty()) return std::nullopt;
-  const std::string data_key(keys.data ? keys.data->view() : "");
-  std::array<unsigned char, DataKey::kBytes> bytes;
-  std::ranges::copy(net::TokenHash(data_key + keys.recovery + manifest.salt()), bytes.begin());
-  return Gcm(DataKey(bytes));
-}
-
-// The data key is left out, so that a forged wrapped key is never used.
-std::string ManifestTag(proto::BackupManifest manifest, const std::string& recovery_key) {
-  manifest.clear_tag();
-  const std::string bytes = manifest.SerializeAsString();
-  const std::string key = net::TokenHash("manifest key of " + recovery_key);
-  std::string tag(SHA256_DIGEST_LENGTH, '\0');
-  CURVEFS_CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-                     reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(),
-                     reinterpret_cast<unsigned char*>(tag.data()), nullptr) != nullptr);
-  return tag;
-}
-
-// The nonce marks the last part, so that an encrypted backup cannot be truncated.
-uint64_t PartNonce(size_t index, bool last) {
-  return 2 * index + last;
-}
-
-Result<uint32_t> PutDurably(store::ObjectStore& store, const store::ObjectName& name,
-                            std::string_view bytes) {
-  ASSIGN_OR_RETURN(const uint32_t digest, store.Put(name, BufferList{BufferSlice::CopyOf(bytes)}));
-  RETURN_IF_ERROR(store.Sync({&name, 1}));
-  return digest;
-}
-
-class BackupWriter {
- public:
-  BackupWriter(const BackupSite& site, FsId fs, proto::BackupManifest* manifest)
-      : store_(site.store), fs_(fs), manifest_(*manifest), cipher_(CipherOf(*manifest, site.keys)) {}
-
-  Status Add(std::string_view key, std::string_view value) {
-    if (part_.size() >= kBackupPartBytes) RETURN_IF_ERROR(WritePart(/*last=*/false));
-    PutLe(&part_, static_cast<uint16_t>(key.size()));
-    PutLe(&part_, static_cast<uint32_t>(value.size()));
-    part_.append(key).append(value);
-    manifest_.set_records(manifest_.records() + 1);
-    manifest_.set_inodes(manifest_.inodes() + (meta::KindOfKey(key) == meta::KeyKind::kInode));
-    return {};
-  }
-
-  Status Finish(const std::string& recovery_key) {
-    RETURN_IF_ERROR(WritePart(/*last=*/true));
-    if (!recovery_key.empty()) manifest_.set_tag(ManifestTag(manifest_, recovery_key));
-    return {};
-  }
-
- private:
-  Status WritePart(bool last) {
-    const size_t index = static_cast<size_t>(manifest_.part_digest_size()) + 1;
-    std::string bytes(ZSTD_compressBound(part_.size()), '\0');
-    const size_t size = ZSTD_compress(bytes.data(), bytes.size(), part_.data(), part_.size(), /*level=*/1);
-    if (ZSTD_isError(size)) return {Code::kNoMemory, "failed to compress a part of the backup"};
-    bytes.resize(size);
-    if (cipher_) {
-      std::string sealed(size + Gcm::kTagBytes, '\0');
-      cipher_->Seal(PartNonce(index, last), manifest_.image(), bytes, sealed.data());
-      bytes = std::move(sealed);
-    }
-    ASSIGN_OR_RETURN(const uint32_t digest,
-                     PutDurably(store_, BackupObjectName(manifest_.id(), index, fs_), bytes));
-    manifest_.add_part_digest(digest);
-    manifest_.set_stored_bytes(manifest_.stored_bytes() + bytes.size());
-    part_.clear();
-    return {};
-  }
-
-  store::ObjectStore& store_;
-  const FsId fs_;
-  proto::BackupManifest& manifest_;
-  const std::optional<Gcm> cipher_;
-  std::string part_;
-};
-
-Status OvertakenError() {
-  return {Code::kStale, "the backup took so long that a later one replaced it"};
-}
-
-// Stores the parts and fills in the manifest. Returns the name under which the manifest must be stored.
-Result<store::ObjectName> WriteParts(const BackupSite& site, SnapshotId snapshot,
-                                     const BackupProgress& progress, proto::BackupManifest* manifest) {
-  ASSIGN_OR_RETURN(std::vector<PartitionId> partitions, site.client.ListPartitions());
-  proto::FsImage image = site.image;
-  RETURN_IF_ERROR(client::ForEachRecord(site.client, snapshot, PartitionId(0), meta::KeyKind::kSuperBlock,
-                                        [&](std::string_view, std::string_view value) -> Status {
-                                          ASSIGN_OR_RETURN(const meta::SuperBlock super,
-                                                           meta::DecodeSuperBlock(value));
-                                          DescribeImage(super, &image);
-                                          return {};
-                                        }));
-  image.set_partitions(partitions.back().value + 1);
-  ASSIGN_OR_RETURN(const DataKey salt, DataKey::Random());
-  manifest->set_salt(std::string(salt.view()));
-  manifest->set_image(image.SerializeAsString());
-  BackupWriter writer(site, FsId(image.object_fs_id()), manifest);
-  for (const PartitionId partition : partitions) {
-    for (const meta::KeyKind kind : meta::kSnapshotKinds) {
-      const Status s = client::ForEachRecord(site.client, snapshot, partition, kind,
-                                             [&](std::string_view key, std::string_view value) -> Status {
-                                               if (manifest->records() % 4096 == 0)
-                                                 RETURN_IF_ERROR(progress(manifest->records()));
-                                               return writer.Add(key, value);
-                                             });
-      // The partition is newer than the snapshot, or the snapshot has been deleted, which is checked below.
-      if (s.code() == Code::kNotFound) break;
-      RETURN_IF_ERROR(s);
-    }
-  }
-  // Sources are never deleted, so the live ones include those of the snapshot.
-  RETURN_IF_ERROR(client::ForEachRecord(site.client, SnapshotId(), PartitionId(0), meta::KeyKind::kSource,
-                                        [&](std::string_view key, std::string_view value) {
-                                          manifest->set_format(kBackupFormatWithImports);
-                                          return writer.Add(key, value);
-                                        }));
-  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(site.client));
-  const auto entry = std::ranges::find(catalog.snapshot(), snapshot.value, &proto::Snapshot::id);
-  if (entry == catalog.snapshot().end() || entry->state() != proto::Snapshot::READY)
-    return Fail(OvertakenError());
-  manifest->set_schedule(catalog.schedule().SerializeAsString());
-  RETURN_IF_ERROR(writer.Finish(site.keys.recovery));
-  return BackupObjectName(manifest->id(), 0, FsId(image.object_fs_id()));
-}
-
-// Returns false if a later backup is complete, because ExpireBackups may then be deleting this one.
-bool MarkUploaded(proto::SnapshotCatalog& catalog, uint32_t snapshot) {
-  auto& entries = *catalog.mutable_snapshot();
-  const auto entry = std::ranges::find(entries, snapshot, &proto::Snapshot::id);
-  const auto overtakes = [&](const proto::Snapshot& other) {
-    return other.uploaded() && other.id() > snapshot && other.backup_id() > entry->backup_id();
-  };
-  if (entry == entries.end() || entry->state() != proto::Snapshot::READY ||
-      std::ranges::any_of(entries, overtakes))
-    return false;
-  entry->set_uploaded(true);
-  return true;
-}
-
-// Returns the objects of each backup, with the manifest first if there is one.
-Result<std::map<uint64_t, std::vector<store::ObjectName>>> ListBackupObjects(store::ObjectStore& store) {
-  std::map<uint64_t, std::vector<store::ObjectName>> backups;
-  RETURN_IF_ERROR(store.List(ObjectId(store::kFirstBackupObjectId), [&](const store::ObjectName& name) {
-    backups[name.object_id.value - store::kFirstBackupObjectId].push_back(name);
-    return true;
-  }));
-  for (auto& [id, names] : backups) std::ranges::sort(names, {}, &store::ObjectName::block);
-  return backups;
-}
-
-// A backup stops being restorable before its objects lose their protection.
-Status DeleteBackups(const BackupSite& site, const std::function<bool(uint64_t id)>& which) {
-  ASSIGN_OR_RETURN(const auto backups, ListBackupObjects(site.store));
-  for (const auto& [id, names] : backups) {
-    if (!which(id)) continue;
-    RETURN_IF_ERROR(site.store.Delete(names.front()));
-    RETURN_IF_ERROR(site.store.DeleteMany(names));
-  }
-  return client::MarkDeleted(site.client, [&](const proto::Snapshot& s) {
-    return s.kind() == proto::Snapshot::BACKUP && which(s.backup_id());
-  });
-}
-
-Result<proto::BackupManifest> ReadManifest(store::ObjectStore& store, const store::ObjectName& name) {
-  if (name.block != 0) return Fail(Code::kNotFound, "it is in progress or was interrupted");
-  ASSIGN_OR_RETURN(const store::ObjectStat stat, store.Stat(name));
-  std::string bytes(stat.size, '\0');
-  RETURN_IF_ERROR(store.Read(name, stat.digest, 0, bytes.data(), bytes.size()));
-  proto::BackupManifest manifest;
-  if (!manifest.ParseFromString(bytes) || manifest.part_digest().empty())
-    return Fail(Code::kCorrupt, "its manifest is malformed");
-  if (manifest.format() < kBackupFormat || manifest.format() > kBackupFormatWithImports)
-    return Fail(Code::kUnsupportedVersion, "a newer version of curvefs has written it");
-  if (manifest.id() != name.object_id.value - store::kFirstBackupObjectId)
-    return Fail(Code::kCorrupt, "its manifest is that of another backup");
-  return manifest;
+uint64_t DigestOf(const proto::BackupSettings& settings, const SnapshotCatalog& catalog, SnapshotId backup) {
+  return Xxh3(settings.SerializeAsString() + CatalogOfBackup(catalog, backup).SerializeAsString());
 }
 
 // Returns the lowest id from `id` on that sorts after all backups in the store. After a restore, the catalog
 // does not have all of them. An id that anyone with access to the store could have chosen does not count.
 uint64_t IdAfterStoredBackups(const BackupSite& site, uint64_t id) {
   constexpr uint64_t kMaxBackupId = 9999'12'31'23'59'59;
-  const auto backups = ListBackupObjects(site.store);
-  if (!backups) return id;  // The keys of a mount need not allow this.
-  for (const auto& [stored, names] : *backups) {
-    if (stored < id || stored > kMaxBackupId) continue;
-    const auto manifest = ReadManifest(site.store, names.front());
-    if (manifest && (site.keys.recovery.empty() || AuthenticateBackup(*manifest, site.keys.recovery).ok()))
-      id = stored + 1;
+  // The keys of a mount need not allow this.
+  for (const Archive& archive : ListArchives(site.store).value_or(std::vector<Archive>())) {
+    if (archive.id < id || archive.id > kMaxBackupId) continue;
+    const auto manifest = ReadManifest(site.store, archive);
+    if (manifest && (site.keys.recovery.empty() || AuthenticateBackup(*manifest, site.keys).ok()))
+      id = archive.id + 1;
   }
   return id;
+}
+
+// Restores and the expiry order backups by id, so it must grow even if a clock has been wrong.
+Result<Snapshot> TakeBackupSnapshot(const BackupSite& site, const SnapshotCatalog& catalog,
+                                    const std::function<Status(const SnapshotCatalog&)>& precondition) {
+  Snapshot entry;
+  entry.set_kind(Snapshot::BACKUP);
+  entry.set_replica_id(site.replica_id());
+  entry.set_recovery_key_id(net::RecoveryKeyId(site.keys.recovery));
+  uint64_t id = BackupIdAt(site.client.Now());
+  const auto complete = BackupsIn(catalog, site.replica_id());
+  if (complete.empty() || !complete.back()->has_chain()) id = IdAfterStoredBackups(site, id);
+  const auto check = [&](const SnapshotCatalog& current) -> Status {
+    if (precondition) RETURN_IF_ERROR(precondition(current));
+    for (const Snapshot& other : current.snapshot()) {
+      if (other.replica_id() == site.replica_id()) id = std::max(id, other.backup_id() + 1);
+    }
+    return id == entry.backup_id() ? Code::kOk : Code::kExists;
+  };
+  for (;;) {
+    entry.set_backup_id(id);
+    auto created = client::CreateSnapshot(
+        site.client, entry, check,
+        site.settings.incremental() ? client::Consistency::kCrash : client::Consistency::kComplete);
+    if (created || created.error().code() != Code::kExists) return created;
+  }
+}
+
+bool CanBeBase(const Snapshot& base, const Snapshot& backup) {
+  return base.has_chain() && base.id() < backup.id() && base.recovery_key_id() == backup.recovery_key_id() &&
+         backup.state() == Snapshot::CRASH_CONSISTENT;
+}
+
+// A restore reads the full archive and all deltas, so these should neither outweigh it nor be too many.
+bool NeedsFullArchive(const Snapshot::Chain& chain) {
+  constexpr uint32_t kMaxDeltas = 720;
+  return chain.delta_bytes() > chain.full_bytes() || chain.deltas() >= kMaxDeltas;
+}
+
+// Records in the entry of a backup that it has got the archive of `manifest`.
+void NoteArchive(const proto::BackupManifest& manifest, const Snapshot* base, Snapshot* entry) {
+  entry->set_uploaded(true);
+  if (manifest.format() <= kLastCompleteFormat) return;
+  Snapshot::Chain& chain = *entry->mutable_chain() = base != nullptr ? base->chain() : Snapshot::Chain();
+  if (base == nullptr) {
+    chain.set_full_bytes(manifest.stored_bytes());
+    return entry->set_merged(true);
+  }
+  chain.set_delta_bytes(chain.delta_bytes() + manifest.stored_bytes());
+  chain.set_deltas(chain.deltas() + 1);
+}
+
+// Returns null if the snapshot has been deleted.
+Snapshot* FindBackup(SnapshotCatalog& catalog, const Snapshot& backup) {
+  const auto found = std::ranges::find(*catalog.mutable_snapshot(), backup.id(), &Snapshot::id);
+  return found != catalog.mutable_snapshot()->end() && IsBackupIn(*found, backup.replica_id()) ? &*found
+                                                                                               : nullptr;
+}
+
+const Snapshot* FindMergeBase(const SnapshotCatalog& catalog, const Snapshot& backup) {
+  const auto complete = BackupsIn(catalog, backup.replica_id());
+  for (const Snapshot* base : complete | std::views::reverse) {
+    if (base->merged() && CanBeBase(*base, backup)) return base;
+  }
+  return nullptr;
+}
+
+// Returns the complete backups whose snapshots are still needed.
+std::set<uint64_t> SelectBackupsWithSnapshot(const BackupSite& site, const SnapshotCatalog& catalog) {
+  const auto complete = BackupsIn(catalog, site.replica_id());
+  if (complete.empty()) return {};
+  const Retention retention = site.retention(catalog.schedule());
+  std::set<uint64_t> needed{complete.back()->backup_id()};
+  if (site.replica_id() != 0) {
+    const Snapshot* merging = FindBackupToMerge(catalog, site.replica_id(), retention, site.client.Now());
+    const Snapshot* base = FindMergeBase(catalog, merging != nullptr ? *merging : *complete.back());
+    if (merging != nullptr) needed.insert(merging->backup_id());
+    if (base != nullptr && retention.has_hourly_backups() &&
+        (merging != nullptr || !complete.back()->merged()))
+      needed.insert(base->backup_id());
+    return needed;
+  }
+  // A new recovery key makes all earlier backups expire.
+  std::map<uint64_t, Timestamp> created;
+  for (const Snapshot* backup : complete) {
+    const uint64_t key = complete.back()->recovery_key_id();
+    if (key != 0 && backup->recovery_key_id() != key) {
+      created.clear();
+    } else {
+      created[backup->backup_id()] = {backup->created_ns()};
+    }
+  }
+  return SelectRetained(created, retention, site.client.Now());
+}
+
+// Leaves out the forged archives of those backups that have several, so that they cannot displace the real
+// ones.
+Status DropForgedAlternatives(const BackupSite& site, std::vector<Archive>* archives) {
+  std::map<uint64_t, int> manifests;
+  for (const Archive& archive : *archives) manifests[archive.id] += archive.has_manifest();
+  Status failure;
+  std::erase_if(*archives, [&](const Archive& archive) {
+    if (!archive.has_manifest() || manifests[archive.id] < 2) return false;
+    const auto manifest = ReadManifest(site.store, archive);
+    const Status s = manifest ? AuthenticateBackup(*manifest, site.keys) : manifest.error();
+    if (!s.ok() && s.code() != Code::kCorrupt) failure = s;
+    return !s.ok();
+  });
+  return failure;
+}
+
+// `catalog` must have been read before the call. Later backups depend only on those that it retains.
+Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& catalog) {
+  const auto complete = BackupsIn(catalog, site.replica_id());
+  if (complete.empty()) return {};
+  const Snapshot& newest = *complete.back();
+  ASSIGN_OR_RETURN(std::vector<Archive> archives, ListArchives(site.store));
+  RETURN_IF_ERROR(DropForgedAlternatives(site, &archives));
+  if (FindChain(archives, newest.backup_id()).empty()) {
+    return client::UpdateCatalog(site.client, [&](SnapshotCatalog& current) {
+      const auto now = BackupsIn(current, site.replica_id());
+      if (!now.empty() && now.back()->id() == newest.id())
+        MutableStatusIn(current, site.replica_id()).set_needs_full(true);
+      return Status();
+    });
+  }
+  const std::set<uint64_t> with_snapshot = SelectBackupsWithSnapshot(site, catalog);
+  std::set<uint64_t> retained = with_snapshot;
+  // The catalog has neither the retained backups of a replica, nor those from before a restore.
+  const bool restored = complete.front()->restored() && retained.contains(complete.front()->backup_id());
+  const uint64_t first_own = complete.size() > 1 ? complete[1]->backup_id() : UINT64_MAX;
+  std::map<uint64_t, Timestamp> stored;
+  for (const Archive& archive : archives) {
+    if (archive.has_manifest()) stored[archive.id] = TimeOfBackup(archive.id);
+    if (restored && archive.id < first_own) retained.insert(archive.id);
+  }
+  if (site.replica_id() != 0)
+    retained.merge(SelectRetained(stored, site.retention(catalog.schedule()), site.client.Now()));
+  std::set<const Archive*> needed;
+  for (const uint64_t id : retained)
+    std::ranges::copy(FindChain(archives, id), std::inserter(needed, needed.end()));
+  for (const Archive& archive : archives) {
+    const bool in_progress = !archive.has_manifest() && with_snapshot.contains(archive.id);
+    if (archive.id <= newest.backup_id() && !needed.contains(&archive) && !in_progress)
+      RETURN_IF_ERROR(DeleteArchive(site.store, archive));
+  }
+  return {};
+}
+
+// Deletes the archives of a backup that has failed, and releases its snapshot unless the store may have a
+// manifest.
+void AbandonBackup(const BackupSite& site, const Snapshot& backup, bool published) {
+  const auto archives = ListArchives(site.store);
+  bool deleted = archives.has_value();
+  for (const Archive& archive : archives.value_or(std::vector<Archive>()))
+    deleted &= archive.id != backup.backup_id() || DeleteArchive(site.store, archive).ok();
+  if (deleted || !published)
+    (void)client::MarkDeleted(site.client, [&](const Snapshot& other) { return other.id() == backup.id(); });
 }
 
 }  // namespace
@@ -261,179 +215,176 @@ void DescribeImage(const meta::SuperBlock& super, proto::FsImage* image) {
   image->set_capacity_inodes(super.capacity_inodes);
 }
 
-Result<proto::BackupManifest> CreateBackup(
-    const BackupSite& site, const BackupProgress& progress,
-    const std::function<Status(const proto::SnapshotCatalog&)>& precondition) {
-  if (site.image.require_token() && site.keys.recovery.empty())
-    return Fail(Code::kAccessDenied,
-                "the MDS has not provided the recovery key that a backup needs; 'curvefs fs recovery-key "
-                "show' reports the reason");
-  proto::Snapshot entry;
-  entry.set_recovery_key_id(net::RecoveryKeyId(site.keys.recovery));
-  entry.set_kind(proto::Snapshot::BACKUP);
-  Result<proto::Snapshot> snapshot = Fail(Code::kExists);
-  // Restores and the expiry order backups by id, so it must grow even if a clock has been wrong.
-  for (uint64_t id = IdAfterStoredBackups(site, BackupIdAt(site.client.Now()));
-       !snapshot && snapshot.error().code() == Code::kExists;) {
-    entry.set_backup_id(id);
-    snapshot =
-        client::CreateSnapshot(site.client, entry, [&](const proto::SnapshotCatalog& catalog) -> Status {
-          if (precondition) RETURN_IF_ERROR(precondition(catalog));
-          for (const proto::Snapshot& other : catalog.snapshot()) id = std::max(id, other.backup_id() + 1);
-          return id == entry.backup_id() ? Code::kOk : Code::kExists;
-        });
-  }
-  if (!snapshot) return Fail(snapshot.error());
-  proto::BackupManifest manifest;
-  manifest.set_format(site.keys.recovery.empty() ? kBackupFormat : kBackupFormatWithRecoveryKey);
-  manifest.set_recovery_key_id(entry.recovery_key_id());
-  manifest.set_id(entry.backup_id());
-  manifest.set_created_ns(snapshot->created_ns());
-  const auto is_this = [&](uint64_t id) { return id == manifest.id(); };
-  const auto name = WriteParts(site, SnapshotId(snapshot->id()), progress, &manifest);
-  if (!name) {
-    // Without a manifest, the snapshot is not needed even if the parts cannot be deleted now.
-    if (!DeleteBackups(site, is_this).ok())
-      (void)client::MarkDeleted(site.client,
-                                [&](const proto::Snapshot& other) { return is_this(other.backup_id()); });
-    return Fail(name.error());
-  }
-  // A request that has failed may still store the manifest, so the parts and the snapshot must remain.
-  RETURN_IF_ERROR(StatusOnly(PutDurably(site.store, *name, manifest.SerializeAsString())));
-  bool overtaken = false;
-  RETURN_IF_ERROR(client::UpdateCatalog(site.client, [&](proto::SnapshotCatalog& catalog) {
-    overtaken = !MarkUploaded(catalog, snapshot->id());
-    return Status();
-  }));
-  if (!overtaken) return manifest;
-  RETURN_IF_ERROR(DeleteBackups(site, is_this));
-  return Fail(OvertakenError());
+Retention BackupSite::retention(const proto::SnapshotSchedule& schedule) const {
+  if (replica_id() == 0) return RetentionOf(schedule, settings.incremental());
+  return {.age = std::chrono::seconds(settings.replica().retention_s())};
 }
 
-Status ReleaseInterruptedBackups(const BackupSite& site, const proto::SnapshotCatalog& catalog,
-                                 Timestamp before) {
-  const auto interrupted = [&](const proto::Snapshot& s) {
-    return s.kind() == proto::Snapshot::BACKUP && !s.uploaded() && s.created_ns() < before.ns;
-  };
-  if (std::ranges::none_of(catalog.snapshot(), interrupted)) return {};
-  ASSIGN_OR_RETURN(const auto backups, ListBackupObjects(site.store));
-  return client::MarkDeleted(site.client, [&](const proto::Snapshot& s) {
-    const auto objects = backups.find(s.backup_id());
-    return interrupted(s) && (objects == backups.end() || objects->second.front().block != 0);
-  });
-}
-
-Status ExpireBackups(const BackupSite& site) {
-  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(site.client));
-  std::vector<uint64_t> complete, incomplete;
-  for (const proto::Snapshot& snapshot : catalog.snapshot()) {
-    if (snapshot.kind() == proto::Snapshot::BACKUP && snapshot.state() == proto::Snapshot::READY)
-      (snapshot.uploaded() ? complete : incomplete).push_back(snapshot.backup_id());
+std::vector<const Snapshot*> BackupsIn(const SnapshotCatalog& catalog, uint64_t replica_id) {
+  std::vector<const Snapshot*> backups;
+  for (const Snapshot& snapshot : catalog.snapshot()) {
+    if (IsBackupIn(snapshot, replica_id) && snapshot.uploaded()) backups.push_back(&snapshot);
   }
-  if (complete.empty()) return {};
-  uint32_t retained =
-      catalog.schedule().backups() != 0 ? catalog.schedule().backups() : kDefaultRetainedBackups;
-  std::ranges::sort(complete, std::greater());
-  const auto key_of = [&](uint64_t id) {
-    return std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::backup_id)->recovery_key_id();
-  };
-  if (const uint64_t key = key_of(complete.front()); key != 0) {
-    const auto older = std::ranges::find_if(complete, [&](uint64_t id) { return key_of(id) != key; });
-    retained = std::min(retained, static_cast<uint32_t>(older - complete.begin()));
-  }
-  if (!site.may_delete) retained += kMaxUndeletedBackups;
-  // The backups from before a restore are not in the catalog, but also expire.
-  const uint64_t oldest = complete.size() > retained ? complete[retained - 1] : 0;
-  std::erase_if(incomplete, [&](uint64_t id) { return id > complete.front(); });
-  if (oldest == 0 && incomplete.empty()) return {};
-  return DeleteBackups(site,
-                       [&](uint64_t id) { return id < oldest || std::ranges::count(incomplete, id) > 0; });
-}
-
-Result<std::vector<ListedBackup>> ListBackups(store::ObjectStore& store) {
-  ASSIGN_OR_RETURN(const auto objects, ListBackupObjects(store));
-  std::vector<ListedBackup> backups;
-  for (const auto& [id, names] : objects) backups.push_back({id, ReadManifest(store, names.front())});
+  std::ranges::sort(backups, {}, &Snapshot::backup_id);
   return backups;
 }
 
-Status AuthenticateBackup(const proto::BackupManifest& manifest, const std::string& recovery_key) {
-  if (recovery_key.empty()) {
-    if (manifest.recovery_key_id() == 0) return {};
-    return {Code::kAccessDenied,
-            "the backup needs the recovery key, which only a mount with an unrestricted token has"};
-  }
-  if (manifest.recovery_key_id() == 0)
-    return {Code::kCorrupt, "it has no recovery key, so it is forged or from before tokens were required"};
-  if (manifest.recovery_key_id() != net::RecoveryKeyId(recovery_key))
-    return {Code::kCorrupt, "it was created with another recovery key"};
-  // Comparing hashes keeps the timing from revealing the correct tag.
-  if (net::TokenHash(manifest.tag()) == net::TokenHash(ManifestTag(manifest, recovery_key))) return {};
-  return {Code::kCorrupt, "its manifest is forged or has been modified"};
+const proto::BackupStatus& StatusIn(const SnapshotCatalog& catalog, uint64_t replica_id) {
+  const auto found = std::ranges::find(catalog.status(), replica_id, &proto::BackupStatus::replica_id);
+  return found != catalog.status().end() ? *found : proto::BackupStatus::default_instance();
 }
 
-Status ReadBackup(store::ObjectStore& store, const proto::BackupManifest& manifest, const BackupKeys& keys,
-                  const RecordSink& sink) {
-  RETURN_IF_ERROR(AuthenticateBackup(manifest, keys.recovery));
-  proto::FsImage image;
-  if (!image.ParseFromString(manifest.image())) return {Code::kCorrupt, "its manifest is malformed"};
-  const std::optional<Gcm> cipher = CipherOf(manifest, keys);
-  const auto parts = static_cast<size_t>(manifest.part_digest_size());
-  std::string opened, part(kMaxBackupPartBytes, '\0');
-  uint64_t records = 0;
-  for (size_t index = 1; index <= parts; ++index) {
-    const auto damaged = [&](std::string_view why) {
-      return Status(Code::kCorrupt, fmt::format("part {} of {} {}", index, parts, why));
-    };
-    const auto read = store.ReadWhole(BackupObjectName(manifest.id(), index, FsId(image.object_fs_id())),
-                                      manifest.part_digest(static_cast<int>(index) - 1));
-    if (!read && read.error().code() == Code::kNotFound) return damaged("is missing");
-    if (!read)
-      return read.error().code() == Code::kCorrupt ? damaged("is damaged: " + read.error().message())
-                                                   : read.error();
-    std::string_view bytes((*read)->data(), (*read)->size());
-    if (cipher) {
-      opened.resize(bytes.size() - std::min(bytes.size(), Gcm::kTagBytes));
-      if (opened.empty() ||
-          !cipher->Open(PartNonce(index, index == parts), manifest.image(), bytes, opened.data()))
-        return damaged("has been modified or is encrypted with another key");
-      bytes = opened;
-    }
-    const size_t size = ZSTD_decompress(part.data(), part.size(), bytes.data(), bytes.size());
-    if (ZSTD_isError(size)) return damaged("cannot be decompressed");
-    for (ByteReader reader({part.data(), size}); reader.remaining() > 0; ++records) {
-      const auto key_size = reader.Le<uint16_t>();
-      const auto value_size = reader.Le<uint32_t>();
-      const std::string_view record_key = reader.Bytes(key_size), value = reader.Bytes(value_size);
-      if (!reader.ok() || key_size < meta::kKeyHeader || key_size > kMaxKey || value_size > kMaxValue)
-        return damaged("has a malformed record");
-      RETURN_IF_ERROR(sink(record_key, value));
-    }
-  }
-  return records == manifest.records() ? Status()
-                                       : Status(Code::kCorrupt, "the number of its records is wrong");
+proto::BackupStatus& MutableStatusIn(SnapshotCatalog& catalog, uint64_t replica_id) {
+  const auto found =
+      std::ranges::find(*catalog.mutable_status(), replica_id, &proto::BackupStatus::replica_id);
+  proto::BackupStatus& status = found != catalog.mutable_status()->end() ? *found : *catalog.add_status();
+  status.set_replica_id(replica_id);
+  return status;
 }
 
-Result<uint64_t> VerifyBackup(store::ObjectStore& store, const proto::BackupManifest& manifest,
-                              const BackupKeys& keys, const BackupProgress& progress,
-                              const RecordSink& observe) {
-  kv::ScratchMemory scratch;
-  std::pmr::unordered_set<uint64_t> stored(&scratch);
-  RETURN_IF_ERROR(store.List(ObjectId(0), [&](const store::ObjectName& name) {
-    stored.insert(name.object_id.value);
+Result<bool> HasChangedSince(const BackupSite& site, const SnapshotCatalog& catalog, const Snapshot& backup) {
+  ASSIGN_OR_RETURN(const proto::BackupSettings settings, CurrentSettings(site));
+  if (backup.digest() != DigestOf(settings, catalog, SnapshotId(UINT32_MAX)) ||
+      backup.recovery_key_id() != net::RecoveryKeyId(site.keys.recovery) ||
+      StatusIn(catalog, site.replica_id()).needs_full())
     return true;
-  }));
-  uint64_t records = 0, missing = 0;
+  // A new inode changes its directory, and the super block changes with each write to the store.
+  const auto stop_at_change = [](std::string_view key) {
+    return meta::KindOfKey(key) == meta::KeyKind::kSuperBlock ? Code::kOk : Code::kExists;
+  };
+  ASSIGN_OR_RETURN(const std::vector<PartitionId> partitions, site.client.ListPartitions());
+  for (const PartitionId partition : partitions) {
+    const Status s =
+        client::ForEachChangedKey(site.client, partition, {SnapshotId(backup.id())}, stop_at_change);
+    if (s.code() == Code::kExists) return true;
+    RETURN_IF_ERROR(s);
+    // A partition without the marker is newer than the backup, and saves no versions for it.
+    const Status marked =
+        client::ForEachRecord(site.client, SnapshotId(backup.id()), partition, meta::KeyKind::kPartition,
+                              [](auto, auto) { return Status(); });
+    if (marked.code() == Code::kNotFound) return true;
+    RETURN_IF_ERROR(marked);
+  }
+  return false;
+}
+
+Status CheckBackupKeys(const BackupSite& site) {
+  const proto::FsImage& image = site.settings.image();
+  if (image.require_token() && site.keys.recovery.empty())
+    return {Code::kAccessDenied,
+            "the MDS has not provided the recovery key that a backup needs; 'curvefs fs recovery-key "
+            "show' reports the reason"};
+  const bool has_other_key = !site.keys.recovery.empty() || !site.keys.derived.empty();
+  if (image.wrapped_key().empty() || site.keys.data || (site.settings.incremental() && has_other_key))
+    return {};
+  return {Code::kAccessDenied,
+          "the key for its backups is unknown until it has been mounted with this version"};
+}
+
+Result<proto::BackupManifest> CreateBackup(
+    const BackupSite& site, const BackupProgress& progress,
+    const std::function<Status(const SnapshotCatalog&)>& precondition) {
+  RETURN_IF_ERROR(CheckBackupKeys(site));
+  ASSIGN_OR_RETURN(const proto::BackupSettings settings, CurrentSettings(site));
+  ASSIGN_OR_RETURN(SnapshotCatalog catalog, client::ReadCatalog(site.client));
+  Snapshot backup;
+  for (const Snapshot& other : catalog.snapshot()) {
+    if (site.replica_id() != 0 && IsBackupIn(other, site.replica_id()) && other.state() != Snapshot::CREATING)
+      backup = other;
+  }
+  if (backup.id() == 0 || backup.uploaded() ||
+      backup.recovery_key_id() != net::RecoveryKeyId(site.keys.recovery)) {
+    ASSIGN_OR_RETURN(backup, TakeBackupSnapshot(site, catalog, precondition));
+    ASSIGN_OR_RETURN(catalog, client::ReadCatalog(site.client));
+  }
+  const auto complete = BackupsIn(catalog, site.replica_id());
+  const Snapshot* base = !complete.empty() && CanBeBase(*complete.back(), backup) ? complete.back() : nullptr;
+  const bool merges = site.retention(catalog.schedule()).has_hourly_backups();
+  if (base != nullptr &&
+      (StatusIn(catalog, site.replica_id()).needs_full() || (!merges && NeedsFullArchive(base->chain()))))
+    base = nullptr;
+
+  bool published = false;
+  auto manifest = WriteArchive(site, settings, backup, base, progress, &published);
+  // A request that has failed may still store the manifest, so the parts and the snapshot must then remain.
+  if (!manifest && !published && site.replica_id() == 0) AbandonBackup(site, backup, published);
+  if (!manifest) return manifest;
+  const Status recorded = client::UpdateCatalog(site.client, [&](SnapshotCatalog& current) -> Status {
+    Snapshot* entry = FindBackup(current, backup);
+    const auto now = BackupsIn(current, site.replica_id());
+    // ExpireBackups may be deleting an overtaken backup, or the base of one whose base is no longer the
+    // newest.
+    if (entry == nullptr || (!now.empty() && now.back()->backup_id() > backup.backup_id()) ||
+        (base != nullptr && FindBackup(current, *base) == nullptr))
+      return {Code::kStale, "another backup was created at the same time, and has replaced this one"};
+    NoteArchive(*manifest, base, entry);
+    entry->set_digest(DigestOf(settings, catalog, SnapshotId(backup.id())));
+    proto::BackupStatus& status = MutableStatusIn(current, site.replica_id());
+    status.clear_error();
+    if (base == nullptr) status.clear_needs_full();
+    return {};
+  });
+  // Another process may have continued and completed the same backup to a replica.
+  if (recorded.code() == Code::kStale && site.replica_id() == 0) AbandonBackup(site, backup, published);
+  RETURN_IF_ERROR(recorded);
+  return manifest;
+}
+
+const Snapshot* FindBackupToMerge(const SnapshotCatalog& catalog, uint64_t replica_id,
+                                  const Retention& retention, Timestamp now) {
+  constexpr int64_t kHourNs = Duration(std::chrono::hours(1)).count();
+  if (!retention.has_hourly_backups()) return nullptr;
+  const auto complete = BackupsIn(catalog, replica_id);
+  for (const Snapshot* backup : complete | std::views::reverse) {
+    if (backup->merged() || !backup->has_chain()) break;
+    if (backup->created_ns() / kHourNs < now.ns / kHourNs) return backup;
+  }
+  return nullptr;
+}
+
+Status MergeBackups(const BackupSite& site, const BackupProgress& progress) {
+  ASSIGN_OR_RETURN(const SnapshotCatalog catalog, client::ReadCatalog(site.client));
+  const Snapshot* backup =
+      FindBackupToMerge(catalog, site.replica_id(), site.retention(catalog.schedule()), site.client.Now());
+  if (backup == nullptr || backup->recovery_key_id() != net::RecoveryKeyId(site.keys.recovery)) return {};
+  const Snapshot* base = FindMergeBase(catalog, *backup);
+  if (base != nullptr && NeedsFullArchive(base->chain())) base = nullptr;
+  ASSIGN_OR_RETURN(const proto::BackupSettings settings, CurrentSettings(site));
+  bool published = false;
+  ASSIGN_OR_RETURN(const auto manifest, WriteArchive(site, settings, *backup, base, progress, &published));
+  return client::UpdateCatalog(site.client, [&](SnapshotCatalog& current) {
+    if (Snapshot* entry = FindBackup(current, *backup)) {
+      NoteArchive(manifest, base, entry);
+      entry->set_merged(true);
+    }
+    return Status();
+  });
+}
+
+std::set<uint32_t> FindExpired(const BackupSite& site, const SnapshotCatalog& catalog) {
+  const auto complete = BackupsIn(catalog, site.replica_id());
+  const std::set<uint64_t> needed = SelectBackupsWithSnapshot(site, catalog);
+  std::set<uint32_t> expired;
+  for (const Snapshot& snapshot : catalog.snapshot()) {
+    if (!IsBackupIn(snapshot, site.replica_id()) || needed.contains(snapshot.backup_id())) continue;
+    // The next backup overtakes an interrupted one. This limit applies if there is none.
+    const bool abandoned = site.replica_id() == 0 && site.client.Now().ns - snapshot.created_ns() >
+                                                         Duration(std::chrono::days(7)).count();
+    if (abandoned || (!complete.empty() && snapshot.backup_id() < complete.back()->backup_id()))
+      expired.insert(snapshot.id());
+  }
+  return expired;
+}
+
+// The snapshots are released even if the archives remain, because the catalog is limited. A restore notices
+// if objects are missing.
+Status ExpireBackups(const BackupSite& site) {
+  ASSIGN_OR_RETURN(const SnapshotCatalog catalog, client::ReadCatalog(site.client));
+  const std::set<uint32_t> expired = FindExpired(site, catalog);
+  const Status deleted = DeleteUnneededArchives(site, catalog);
   RETURN_IF_ERROR(
-      ReadBackup(store, manifest, keys, [&](std::string_view record_key, std::string_view value) -> Status {
-        if (records++ % 4096 == 0) RETURN_IF_ERROR(progress(records));
-        RETURN_IF_ERROR(observe(record_key, value));
-        if (meta::KindOfKey(record_key) != meta::KeyKind::kChunk) return {};
-        const auto extent = meta::DecodeChunk(InodeId(), 0, value);  // A restore skips a malformed one.
-        missing += extent && extent->in_object() && !stored.contains(extent->object_id.value);
-        return {};
-      }));
-  return missing;
+      client::MarkDeleted(site.client, [&](const Snapshot& s) { return expired.contains(s.id()); }));
+  return deleted;
 }
 
 }  // namespace curvefs::fs

@@ -124,14 +124,17 @@ Result<std::vector<ForeignCheck::Problem>> ForeignCheck::Run(
   return problems;
 }
 
-Result<MissingData> FindMissingData(store::ObjectStore& store, Buckets& buckets,
-                                    const proto::BackupManifest& manifest, const BackupKeys& keys,
-                                    const BackupProgress& progress) {
+Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets, uint64_t id,
+                                    const BackupKeys& keys, const BackupProgress& progress) {
+  VerifiedBackup backup;
+  ASSIGN_OR_RETURN(backup.archives, ListArchives(store));
+  ASSIGN_OR_RETURN(backup.reader, BackupReader::Open(store, backup.archives, id, keys));
   ForeignCheck check;
   std::set<InodeId> deleted;
   const auto observe = [&](std::string_view raw_key, std::string_view value) -> Status {
     meta::ParsedKey key;
-    if (!meta::ParseKey(raw_key, &key)) return {};  // A restore skips a malformed record.
+    if (meta::KindOfKey(raw_key) == meta::KeyKind::kDentry || !meta::ParseKey(raw_key, &key))
+      return {};  // A restore skips a malformed record.
     if (key.kind == meta::KeyKind::kSource) check.AddSource(value);
     if (key.kind == meta::KeyKind::kChunk)
       check.AddExtent(key.inode, meta::DecodeChunk(key.inode, 0, value).value_or(meta::ChunkRecord()));
@@ -140,26 +143,26 @@ Result<MissingData> FindMissingData(store::ObjectStore& store, Buckets& buckets,
       deleted.insert(key.inode);
     return {};
   };
-  MissingData missing;
-  ASSIGN_OR_RETURN(missing.own_extents, VerifyBackup(store, manifest, keys, progress, observe));
+  ASSIGN_OR_RETURN(const MissingObjects own, backup.reader->Verify(progress, observe));
+  backup.missing_extents = own.extents + own.snapshot_extents;
   ASSIGN_OR_RETURN(const auto problems, check.Run(buckets, /*read_data=*/false, [&](uint64_t objects) {
-    return progress(manifest.records() + objects);
+    return progress(backup.reader->records() + objects);
   }));
   std::string example;
   for (const ForeignCheck::Problem& problem : problems) {
     // An import moves a file to the trash because its object is gone.
     if (std::ranges::all_of(problem.files, [&](InodeId file) { return deleted.contains(file); })) continue;
     if (problem.is_missing()) {
-      missing.imported_extents += problem.extents;
+      backup.missing_extents += problem.extents;
       if (example.empty()) example = "; " + problem.status.message();
     } else {
-      missing.status = problem.status;
+      backup.missing = problem.status;
     }
   }
-  if (const uint64_t extents = missing.own_extents + missing.imported_extents; extents > 0)
-    missing.status = {Code::kCorrupt,
+  if (const uint64_t extents = backup.missing_extents; extents > 0)
+    backup.missing = {Code::kCorrupt,
                       fmt::format("the objects of {} extents are missing{}", extents, example)};
-  return missing;
+  return backup;
 }
 
 }  // namespace curvefs::fs

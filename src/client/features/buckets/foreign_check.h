@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "client/features/backup/backup.h"
+#include "client/features/backup/backup_reader.h"
 #include "client/features/buckets/buckets.h"
 #include "meta/model/records.h"
 
@@ -51,16 +51,19 @@ class ForeignCheck {
   std::map<uint64_t, Objects> needed_;                // By the id of the source.
 };
 
-// The file data that a backup needs, and that is gone or cannot be read.
-struct MissingData {
-  uint64_t own_extents = 0;       // Their objects are missing from the data store.
-  uint64_t imported_extents = 0;  // Their objects have been changed or deleted in an imported bucket.
+// A backup whose archives are intact.
+struct VerifiedBackup {
+  std::vector<Archive> archives;  // All of its store.
+  std::unique_ptr<BackupReader> reader;
+  // The extents whose objects are missing from the store, or have been changed or deleted in an imported
+  // bucket.
+  uint64_t missing_extents = 0;
   // kCorrupt if there are such extents, or else kIo if an imported bucket cannot be read.
-  Status status;
+  Status missing;
 };
-// Like VerifyBackup, but also looks for the objects in imported buckets.
-Result<MissingData> FindMissingData(store::ObjectStore& store, Buckets& buckets,
-                                    const proto::BackupManifest& manifest, const BackupKeys& keys,
-                                    const BackupProgress& progress);
+// Like BackupReader::Verify, but also looks for the objects in imported buckets. Fails like
+// BackupReader::Open.
+Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets, uint64_t id,
+                                    const BackupKeys& keys, const BackupProgress& progress);
 
 }  // namespace curvefs::fs

@@ -66,22 +66,26 @@ Result<proto::UpdateSnapshotsResponse> ClusterSnapshots::UpdateSnapshots(
 }
 
 // Each copyset first recalls its delegations and waits for its transactions, while mutations continue. Then
-// all of them pause, and each resumes when it has proposed its markers.
-Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret) {
+// all of them pause, and each resumes when it has proposed its markers. For Consistency::kCrash, the first
+// step only shows that each copyset has a leader, so that the others do not pause in vain.
+Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret, Consistency consistency) {
+  using enum ConsistentCut::Prepare;
+  const auto prepare = consistency == Consistency::kComplete ? kDrain : kNothing;
   ASSIGN_OR_RETURN(const auto partitions, meta_.router().FetchPartitions());
   using Member = ConsistentCut::Member;
   const auto drain = [&](Member& member) -> Status {
     ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(member.partitions.front()));
     member.client = {session, session->client.get()};
-    RETURN_IF_ERROR(member.Pause(Duration(), /*drain=*/true));
+    RETURN_IF_ERROR(member.Pause(Duration(), prepare));
     return member.Unpin();
   };
-  const auto pause = [](Member& member) { return member.Pause(kMaxCutPause, /*drain=*/true); };
+  const auto pause = [&](Member& member) { return member.Pause(kMaxCutPause, prepare); };
   const auto add_markers = [&](Member& member) {
     proto::UpdateSnapshotsRequest request;
     auto& capture = *request.mutable_capture();
     capture.set_snapshot_id(id.value);
     capture.set_secret(secret);
+    capture.set_with_transactions(consistency == Consistency::kCrash);
     capture.set_pin(std::exchange(member.pin, 0));
     for (const PartitionId partition : member.partitions) capture.add_partition_id(partition.value);
     const auto captured =

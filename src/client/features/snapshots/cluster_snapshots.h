@@ -24,7 +24,7 @@ class ClusterSnapshots final : public SnapshotClient {
   Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
                                                          proto::UpdateSnapshotsRequest request) override;
   Result<SnapshotId> ResolveName(std::string_view name) override;
-  Status Capture(SnapshotId id, const std::string& secret) override;
+  Status Capture(SnapshotId id, const std::string& secret, Consistency consistency) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
   Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 

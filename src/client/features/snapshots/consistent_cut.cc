@@ -9,10 +9,11 @@
 
 namespace curvefs::client {
 
-Status ConsistentCut::Member::Pause(Duration time, bool drain) {
+Status ConsistentCut::Member::Pause(Duration time, Prepare prepare) {
   proto::PinStateRequest request;
   request.set_hold_ms(static_cast<uint32_t>(time / std::chrono::milliseconds(1)));
-  request.set_drain(drain);
+  request.set_drain(prepare != Prepare::kRecall);  // A server of version 0.1.0 cannot record transactions.
+  request.set_committed_only(prepare == Prepare::kNothing);
   ASSIGN_OR_RETURN(const auto response,
                    client->Read<proto::PinStateResponse>(proto::MetaCall::kPinState, request));
   pin = response.pin();

@@ -18,6 +18,13 @@ namespace curvefs::client {
 
 class ConsistentCut {
  public:
+  // What a copyset does before it pauses.
+  enum class Prepare {
+    kNothing,
+    kRecall,  // It recalls the delegations.
+    kDrain,   // It also waits for the transactions; see PinStateRequest.drain.
+  };
+
   struct Member {
     uint64_t copyset = 0;
     std::shared_ptr<CopysetClient> client;  // Set by the caller, before Pause.
@@ -26,8 +33,8 @@ class ConsistentCut {
     Duration leader_tenure{};  // How long the leader had led when it paused.
     Status status;             // Of the last step.
 
-    // Pins the state, and pauses mutations for at most `time`. For `drain`, see PinStateRequest.
-    Status Pause(Duration time, bool drain);
+    // Pins the state, and pauses mutations for at most `time`.
+    Status Pause(Duration time, Prepare prepare);
     // Returns kStale if the pause had expired. The pinned state remains readable.
     Status Resume();
     // Also ends the pause. Always returns OK, because a pin also expires.

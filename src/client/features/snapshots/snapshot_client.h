@@ -11,6 +11,12 @@
 
 namespace curvefs::client {
 
+// What a snapshot contains of the work in progress.
+enum class Consistency {
+  kComplete,  // All operations that have returned. Delegations are recalled, and transactions are awaited.
+  kCrash,     // What is committed, as after a crash. No client is disturbed or awaited.
+};
+
 class SnapshotClient {
  public:
   virtual ~SnapshotClient() = default;
@@ -30,7 +36,7 @@ class SnapshotClient {
                                                                  proto::UpdateSnapshotsRequest request) = 0;
   // Starts the snapshot in all partitions at one instant. After a failure, some partitions may have it.
   // kStale means that another attempt, with a higher id, may succeed.
-  virtual Status Capture(SnapshotId id, const std::string& secret) = 0;
+  virtual Status Capture(SnapshotId id, const std::string& secret, Consistency consistency) = 0;
 
   virtual Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) = 0;
   virtual Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) = 0;

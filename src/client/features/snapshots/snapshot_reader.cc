@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <map>
 
+#include "meta/model/snapshots.h"
+
 namespace curvefs::client {
 namespace {
 
@@ -40,6 +42,52 @@ Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId pa
     for (const auto& pair : page.pair()) RETURN_IF_ERROR(visit(pair.key(), pair.value()));
     return {};
   });
+}
+
+Status ForEachRecordIn(SnapshotClient& client, SnapshotId snapshot, PartitionId partition,
+                       std::vector<KeyRange> ranges,
+                       const std::function<Status(std::string_view key, std::string_view value)>& visit) {
+  constexpr int kBatchedRanges = 1'000;
+  while (!ranges.empty()) {
+    proto::ReadSnapshotRequest request;
+    request.set_snapshot_id(snapshot.value);
+    for (; !ranges.empty() && request.range_size() < kBatchedRanges; ranges.pop_back()) {
+      auto& range = *request.add_range();
+      range.set_begin(std::move(ranges.back().first));
+      range.set_end(std::move(ranges.back().second));
+    }
+    ASSIGN_OR_RETURN(const auto page, client.ReadSnapshot(partition, request));
+    if (page.part_size() != request.range_size() || page.part(0).until() <= request.range(0).begin())
+      return MalformedSnapshotPage();
+    for (int i = 0; i < page.part_size(); ++i) {
+      for (const auto& pair : page.part(i).pair()) RETURN_IF_ERROR(visit(pair.key(), pair.value()));
+      if (page.part(i).until() < request.range(i).end())
+        ranges.emplace_back(page.part(i).until(), request.range(i).end());
+    }
+  }
+  return {};
+}
+
+Status ForEachChangedKey(SnapshotClient& client, PartitionId partition, meta::SnapshotRange range,
+                         const std::function<Status(std::string_view key)>& visit) {
+  proto::ReadSnapshotRequest request;
+  request.mutable_changed_in()->set_from_id(range.from.value);
+  request.mutable_changed_in()->set_to_id(range.to.value);
+  do {
+    ASSIGN_OR_RETURN(const auto page, client.ReadSnapshot(partition, request));
+    if (!page.has_changed()) {  // The metaserver runs version 0.1.0.
+      return ForEachRecord(client, SnapshotId(), partition, meta::KeyKind::kVersion,
+                           [&](std::string_view key, std::string_view value) {
+                             const auto version = meta::DecodeVersion(key, value);
+                             return version && range.Contains(version->snapshot) ? visit(version->key)
+                                                                                 : Status();
+                           });
+    }
+    for (const std::string& key : page.changed().key())
+      RETURN_IF_ERROR(key.size() >= meta::kKeyHeader ? visit(key) : MalformedSnapshotPage());
+    request.set_cursor(page.changed().cursor());
+  } while (!request.cursor().empty());
+  return {};
 }
 
 std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotId snapshot,

@@ -12,6 +12,7 @@
 #include "client/meta/cache/walk_predictor.h"
 #include "common/base/mutex.h"
 #include "meta/model/ops/operations.h"
+#include "meta/model/version_index.h"
 
 namespace curvefs::client {
 
@@ -27,6 +28,18 @@ Status ForEachPage(
 // snapshot 0, it reads the live records that describe snapshots. Needs a token for the whole file system.
 Status ForEachRecord(SnapshotClient& client, SnapshotId snapshot, PartitionId partition, meta::KeyKind kind,
                      const std::function<Status(std::string_view key, std::string_view value)>& visit);
+
+// Like ForEachRecord, for the ranges [first, second), each within one kind of record. It batches the
+// requests. The records of a range are visited in order, but those of different ranges may be interleaved.
+using KeyRange = std::pair<std::string, std::string>;
+Status ForEachRecordIn(SnapshotClient& client, SnapshotId snapshot, PartitionId partition,
+                       std::vector<KeyRange> ranges,
+                       const std::function<Status(std::string_view key, std::string_view value)>& visit);
+
+// Visits the keys of the records that have changed from the snapshot `range.from` until `range.to`, except
+// those of later inodes. See VersionIndex::VisitKeys. Needs a token for the whole file system.
+Status ForEachChangedKey(SnapshotClient& client, PartitionId partition, meta::SnapshotRange range,
+                         const std::function<Status(std::string_view key)>& visit);
 
 // Evaluates read operations in snapshots. It caches up to 64 MiB of records within the client's
 // MetadataBudget. They never become outdated. Thread-safe.
@@ -54,7 +67,7 @@ class SnapshotReader {
 
  private:
   using Page = proto::ReadSnapshotResponse::Part;
-  using Range = std::pair<std::string, std::string>;
+  using Range = KeyRange;
 
   class View final : public kv::View {
    public:

@@ -24,6 +24,23 @@ Snapshot* FindEntry(SnapshotCatalog& catalog, uint32_t id) {
   return found == catalog.mutable_snapshot()->end() ? nullptr : &*found;
 }
 
+// A failed attempt may have left markers. An entry with id 0 makes the next purge look for them.
+void NoteStrayMarkers(SnapshotCatalog& catalog) {
+  if (FindEntry(catalog, 0) == nullptr) catalog.add_snapshot()->set_state(Snapshot::DELETING);
+}
+
+// Replaces HIDDEN by DELETING for the snapshots that no retained backup contains.
+void ReleaseHidden(SnapshotCatalog& catalog) {
+  for (Snapshot& hidden : *catalog.mutable_snapshot()) {
+    const auto contains = [&](const Snapshot& backup) {
+      return backup.kind() == Snapshot::BACKUP && backup.state() == Snapshot::CRASH_CONSISTENT &&
+             IsContainedIn(hidden, SnapshotId(backup.id()));
+    };
+    if (hidden.state() == Snapshot::HIDDEN && std::ranges::none_of(catalog.snapshot(), contains))
+      hidden.set_state(Snapshot::DELETING);
+  }
+}
+
 // Calls `change` with the entry of a snapshot that is being created.
 Status UpdateNewEntry(SnapshotClient& client, Snapshot* entry,
                       const std::function<void(SnapshotCatalog&, Snapshot&)>& change) {
@@ -40,10 +57,10 @@ Status UpdateNewEntry(SnapshotClient& client, Snapshot* entry,
   return {};
 }
 
-Status CaptureWithRetries(SnapshotClient& client, Snapshot* entry, bool* retried) {
+Status CaptureWithRetries(SnapshotClient& client, Consistency consistency, Snapshot* entry) {
   ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
-  for (const SteadyTime until = Clock::System().Steady() + kCaptureTimeout;; *retried = true) {
-    const Status s = client.Capture(SnapshotId(entry->id()), std::string(secret.view()));
+  for (const SteadyTime until = Clock::System().Steady() + kCaptureTimeout;;) {
+    const Status s = client.Capture(SnapshotId(entry->id()), std::string(secret.view()), consistency);
     if (s.code() != Code::kStale) return s;
     if (Clock::System().Steady() >= until)
       return {
@@ -53,6 +70,7 @@ Status CaptureWithRetries(SnapshotClient& client, Snapshot* entry, bool* retried
     RETURN_IF_ERROR(UpdateNewEntry(client, entry, [](SnapshotCatalog& catalog, Snapshot& e) {
       catalog.set_last_id(catalog.last_id() + 1);
       e.set_id(catalog.last_id());
+      NoteStrayMarkers(catalog);
     }));
   }
 }
@@ -133,13 +151,11 @@ class SnapshotDiff {
   Status Run(InodeId top) {
     ASSIGN_OR_RETURN(const auto partitions, client_.ListPartitions());
     for (const PartitionId partition : partitions) {
-      RETURN_IF_ERROR(
-          ForEachVersion(client_, partition, [&](const meta::Version& version, SnapshotId) -> Status {
+      RETURN_IF_ERROR(ForEachChangedKey(
+          client_, partition, {std::min(from_, to_), std::max(from_, to_)}, [&](std::string_view raw) {
             meta::ParsedKey key;
-            if (version.snapshot < std::min(from_, to_) || version.snapshot >= std::max(from_, to_) ||
-                !meta::ParseKey(version.key, &key) || key.kind != meta::KeyKind::kInode)
-              return {};
-            return MarkChanged(key.inode);
+            return meta::ParseKey(raw, &key) && key.kind == meta::KeyKind::kInode ? MarkChanged(key.inode)
+                                                                                  : Status();
           }));
     }
     RETURN_IF_ERROR(ReportIfModified(top, "/"));
@@ -267,6 +283,13 @@ bool IsVisible(const Snapshot& snapshot) {
          snapshot.kind() != Snapshot::TEMPORARY;
 }
 
+bool IsContainedIn(const Snapshot& snapshot, SnapshotId backup) {
+  if (snapshot.kind() == Snapshot::BACKUP || snapshot.kind() == Snapshot::TEMPORARY ||
+      snapshot.state() == Snapshot::DELETING || snapshot.id() >= backup.value)
+    return false;
+  return snapshot.state() != Snapshot::HIDDEN || snapshot.hidden_at_id() >= backup.value;
+}
+
 Status CheckSnapshotName(std::string_view name) {
   if (!name.empty() && name.size() <= kMaxSnapshotName && !name.starts_with('.') && !name.contains('/') &&
       ToPrintable(name) == name)
@@ -318,11 +341,12 @@ Status UpdateCatalog(SnapshotClient& client, const std::function<Status(Snapshot
 }
 
 Result<Snapshot> CreateSnapshot(SnapshotClient& client, Snapshot entry,
-                                const std::function<Status(const SnapshotCatalog&)>& precondition) {
+                                const std::function<Status(const SnapshotCatalog&)>& precondition,
+                                Consistency consistency) {
   RETURN_IF_ERROR(UpdateCatalog(client, [&](SnapshotCatalog& catalog) -> Status {
     if (precondition) RETURN_IF_ERROR(precondition(catalog));
     for (const Snapshot& other : catalog.snapshot()) {
-      if (!entry.name().empty() && other.name() == entry.name() && other.state() != Snapshot::DELETING)
+      if (!entry.name().empty() && other.name() == entry.name() && other.state() <= Snapshot::READY)
         return {Code::kExists, fmt::format("the snapshot '{}' already exists", entry.name())};
     }
     if (catalog.snapshot_size() >= kMaxSnapshots)
@@ -335,50 +359,63 @@ Result<Snapshot> CreateSnapshot(SnapshotClient& client, Snapshot entry,
     *catalog.add_snapshot() = entry;
     return {};
   }));
-  bool retried = false;
-  Status s = CaptureWithRetries(client, &entry, &retried);
+  Status s = CaptureWithRetries(client, consistency, &entry);
   if (s.ok()) {
-    s = UpdateNewEntry(client, &entry, [&](SnapshotCatalog& catalog, Snapshot& e) {
-      e.set_state(Snapshot::READY);
-      // The failed attempts may have left markers. This entry makes the next purge look for them.
-      if (retried) catalog.add_snapshot()->set_state(Snapshot::DELETING);
+    s = UpdateNewEntry(client, &entry, [&](SnapshotCatalog&, Snapshot& e) {
+      e.set_state(consistency == Consistency::kComplete ? Snapshot::READY : Snapshot::CRASH_CONSISTENT);
     });
   }
   if (s.ok()) return entry;
-  (void)MarkDeleted(client, [&](const Snapshot& other) { return other.id() == entry.id(); });
+  (void)UpdateCatalog(client, [&](SnapshotCatalog& catalog) {
+    if (Snapshot* failed = FindEntry(catalog, entry.id())) failed->set_state(Snapshot::DELETING);
+    NoteStrayMarkers(catalog);
+    return Status();
+  });
   return Fail(s);
 }
 
 Status MarkDeleted(SnapshotClient& client, const std::function<bool(const Snapshot&)>& which) {
   return UpdateCatalog(client, [&](SnapshotCatalog& catalog) {
     for (Snapshot& snapshot : *catalog.mutable_snapshot()) {
-      if (which(snapshot)) snapshot.set_state(Snapshot::DELETING);
+      if (snapshot.state() == Snapshot::HIDDEN || !which(snapshot)) continue;
+      if (IsVisible(snapshot)) snapshot.set_hidden_at_id(catalog.last_id());
+      snapshot.set_state(IsVisible(snapshot) ? Snapshot::HIDDEN : Snapshot::DELETING);
     }
+    ReleaseHidden(catalog);
     return Status();
   });
 }
 
+// Deleting a snapshot can only leave those versions unused whose ids are from its own up to the next one's.
 Status PurgeSnapshots(SnapshotClient& client, const std::function<bool()>& cancelled) {
   ASSIGN_OR_RETURN(const SnapshotCatalog catalog, ReadCatalog(client));
   proto::UpdateSnapshotsRequest request;
   auto& prune = *request.mutable_prune();
   prune.set_last_id(catalog.last_id());
   std::multiset<uint32_t> deleted;
+  std::set<uint32_t> bounds{UINT32_MAX};
   for (const Snapshot& snapshot : catalog.snapshot()) {
     if (snapshot.state() == Snapshot::DELETING) {
       deleted.insert(snapshot.id());
-    } else {
-      prune.add_keep_id(snapshot.id());
+      continue;
     }
+    prune.add_keep_id(snapshot.id());
+    if (snapshot.state() != Snapshot::CREATING) bounds.insert(snapshot.id());
   }
   if (deleted.empty()) return {};
   ASSIGN_OR_RETURN(const auto partitions, client.ListPartitions());
-  for (const PartitionId partition : partitions) {
-    do {
-      if (cancelled && cancelled()) return Code::kInterrupted;
-      ASSIGN_OR_RETURN(const auto step, client.UpdateSnapshots(partition, request));
-      prune.set_cursor(step.cursor());
-    } while (!prune.cursor().empty());
+  for (auto first = deleted.begin(); first != deleted.end();
+       first = deleted.lower_bound(prune.versions().to_id())) {
+    prune.mutable_versions()->set_from_id(*first);
+    prune.mutable_versions()->set_to_id(*first == 0 ? UINT32_MAX : *bounds.lower_bound(*first));
+    for (const PartitionId partition : partitions) {
+      do {
+        if (cancelled && cancelled()) return Code::kInterrupted;
+        ASSIGN_OR_RETURN(const auto step, client.UpdateSnapshots(partition, request));
+        prune.set_cursor(step.cursor());
+      } while (!prune.cursor().empty());
+    }
+    if (prune.versions().to_id() <= *first) break;  // The catalog has been forged.
   }
   return UpdateCatalog(client, [&](SnapshotCatalog& now) {
     std::multiset<uint32_t> left = deleted;
@@ -394,7 +431,8 @@ Result<std::map<SnapshotId, SnapshotSpace>> MeasureSnapshots(SnapshotClient& cli
                                                              const SnapshotCatalog& catalog) {
   std::map<SnapshotId, SnapshotSpace> spaces;
   for (const Snapshot& snapshot : catalog.snapshot()) {
-    if (snapshot.state() == Snapshot::READY) spaces[SnapshotId(snapshot.id())];
+    if (snapshot.state() != Snapshot::CREATING && snapshot.state() != Snapshot::DELETING)
+      spaces[SnapshotId(snapshot.id())];
   }
   ASSIGN_OR_RETURN(const auto partitions, client.ListPartitions());
   for (const PartitionId partition : partitions)

@@ -17,6 +17,8 @@ inline constexpr size_t kMaxSnapshotName = 128;
 
 // Returns whether the snapshot is complete and appears in /.snapshots.
 bool IsVisible(const proto::Snapshot& snapshot);
+// Returns whether the backup of the snapshot `backup` contains `snapshot`, or will once that is complete.
+bool IsContainedIn(const proto::Snapshot& snapshot, SnapshotId backup);
 // Returns kInvalid unless a user may give a snapshot this name.
 Status CheckSnapshotName(std::string_view name);
 
@@ -26,15 +28,16 @@ Result<proto::Snapshot> FindSnapshot(SnapshotClient& client, std::string_view na
 // Applies `change`, again if another client was faster. If `change` fails, nothing is written.
 Status UpdateCatalog(SnapshotClient& client, const std::function<Status(proto::SnapshotCatalog&)>& change);
 
-// Takes a snapshot with the name, kind and backup id of `entry`. It has the mutations that any client
-// has completed, but not this process's dirty data. `precondition`, which may be null, is evaluated
+// Takes a snapshot with the name, kind and backup id of `entry`. It lacks this
+// process's dirty data. `precondition`, which may be null, is evaluated
 // atomically with adding the entry. Returns kExists if the name is in use, and kUnavailable if no instant was
 // found at which all copysets could pause.
 Result<proto::Snapshot> CreateSnapshot(
     SnapshotClient& client, proto::Snapshot entry,
-    const std::function<Status(const proto::SnapshotCatalog&)>& precondition = nullptr);
+    const std::function<Status(const proto::SnapshotCatalog&)>& precondition = nullptr,
+    Consistency consistency = Consistency::kComplete);
 
-// Hides the snapshots that match. PurgeSnapshots then releases their space.
+// Hides the snapshots that match. PurgeSnapshots releases their space once no retained backup contains them.
 Status MarkDeleted(SnapshotClient& client, const std::function<bool(const proto::Snapshot&)>& which);
 // Finishes the deletion of all marked snapshots. Returns kInterrupted once `cancelled`, which may be null, is
 // true.

@@ -108,25 +108,4 @@ Result<uint64_t> TrashExpiry::Step() {
   return dropped;
 }
 
-TrashLoop::TrashLoop(client::MetaClient& meta, const Clock& clock, Retention retention)
-    : meta_(meta), clock_(clock), retention_(std::move(retention)) {
-  loop_.Post([this] { Step(); });
-}
-
-void TrashLoop::Step() {
-  Duration pause = std::chrono::seconds(10);
-  if (const std::optional<Duration> retention = retention_()) {
-    const SteadyTime began = Clock::System().Steady();
-    if (!pass_) pass_.emplace(meta_, TrashCutoff(clock_.Wall(), *retention));
-    const Result<uint64_t> removed = pass_->Step();
-    if (!removed) LogWarning("failed to remove expired entries from the trash", {{"error", removed.error()}});
-    if (!removed || pass_->done()) pass_.reset();
-    if (*retention > Duration()) pause = std::clamp<Duration>(*retention, std::chrono::seconds(1), pause);
-    if (pass_) pause = 4 * (Clock::System().Steady() - began);
-  } else {
-    pass_.reset();
-  }
-  loop_.After(pause, [this] { Step(); });
-}
-
 }  // namespace curvefs::fs

@@ -7,7 +7,6 @@
 #include <vector>
 
 #include "client/features/trash/trash_cursor.h"
-#include "common/base/loop.h"
 
 namespace curvefs::fs {
 
@@ -48,25 +47,5 @@ class TrashExpiry {
 inline Timestamp TrashCutoff(Timestamp now, Duration retention) {
   return retention > Duration() ? Timestamp{now.ns - retention.count()} : Timestamp();
 }
-
-// Runs a TrashExpiry every ten seconds, on a background thread that works at most a fifth of the time.
-class TrashLoop {
- public:
-  using Retention = std::function<std::optional<Duration>()>;
-
-  // The loop skips its work while `retention` returns nullopt. `meta` and `clock` must outlive this object.
-  TrashLoop(client::MetaClient& meta, const Clock& clock, Retention retention);
-  // Waits for the step in progress.
-  ~TrashLoop() { loop_.Stop(); }
-
- private:
-  void Step();
-
-  client::MetaClient& meta_;
-  const Clock& clock_;
-  const Retention retention_;
-  std::optional<TrashExpiry> pass_;
-  TaskQueue loop_;
-};
 
 }  // namespace curvefs::fs

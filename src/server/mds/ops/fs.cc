@@ -40,6 +40,7 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   if (out->has_s3_keys()) out->mutable_s3_keys()->clear_sealed();
   if (out->has_s3_read_keys()) out->mutable_s3_read_keys()->clear_sealed();
   if (out->has_s3_maintenance_keys()) out->mutable_s3_maintenance_keys()->clear_sealed();
+  if (out->replica().has_keys()) out->mutable_replica()->mutable_keys()->clear_sealed();
   if (out->has_recovery_key()) out->mutable_recovery_key()->clear_secret();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
@@ -108,14 +109,6 @@ Status ChangeS3Endpoint(const proto::S3Info& s3, proto::FsInfo* fs) {
   return {};
 }
 
-// Like Fill, but includes the wrapped encryption key and the volume's password, which only mounts receive.
-void FillForMount(const State& state, const OpContext& context, const proto::FsInfo& fs, proto::FsInfo* out) {
-  Fill(state, fs, out);
-  FillMaintenance(context, out);
-  if (fs.has_codes()) *out->mutable_codes() = fs.codes();
-  if (fs.has_volume()) *out->mutable_volume() = fs.volume();
-}
-
 // Removes an incomplete file system. None of its partitions has been created, so no tombstones are needed.
 void RemoveIncomplete(StateTxn& txn, const proto::FsInfo fs) {
   std::vector<proto::Partition> partitions;
@@ -140,6 +133,13 @@ Status Superseded(const std::string& name) {
 }
 
 }  // namespace
+
+void FillForMount(const State& state, const OpContext& context, const proto::FsInfo& fs, proto::FsInfo* out) {
+  Fill(state, fs, out);
+  FillMaintenance(context, out);
+  if (fs.has_codes()) *out->mutable_codes() = fs.codes();
+  if (fs.has_volume()) *out->mutable_volume() = fs.volume();
+}
 
 std::string NewUuid(OpContext& context) {
   const uint64_t high = context.random(), low = context.random();
@@ -236,6 +236,8 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
   fs.set_trash_s(request.trash_s());
   if (request.has_codes()) *fs.mutable_codes() = request.codes();
   if (request.has_origin()) *fs.mutable_origin() = request.origin();
+  if (request.has_restoring()) *fs.mutable_restoring() = request.restoring();
+  fs.set_incremental_backups(request.incremental_backups());
   fs.set_unclaimed(!request.claims());
   fs.set_creation_attempt(request.attempt());
   fs.set_incomplete(request.attempt() != 0);
@@ -274,6 +276,7 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   RETURN_IF_ERROR(context.reports);  // the token may have been revoked since the backup
   ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   RETURN_IF_ERROR(CheckComplete(*fs));
+  RETURN_IF_ERROR(CheckNotInTransit(*fs));
   if (request.host().empty() || request.mount_dir().empty() ||
       request.host().size() + request.mount_dir().size() + request.client_uuid().size() > kMaxText)
     return {Code::kInvalid, "the host name or mount point of the mount is missing or too long"};
@@ -370,10 +373,12 @@ Status UmountFs(StateTxn& txn, OpContext& context, const proto::UmountFsRequest&
   return EndMount(txn, fs->fs_id(), mount->session_id());
 }
 
-Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session) {
+Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session, int64_t lost_s) {
   const proto::Mountpoint* found = txn.state().Find<proto::Mountpoint>(MountKey(fs, session));
   if (found == nullptr) return {Code::kNotFound, "the mount does not exist, or its session has ended"};
   txn.Remove(*found);
+  if (lost_s != 0)
+    txn.Update(txn.state().FindFs(fs), [&](proto::FsInfo& row) { row.set_mount_lost_s(lost_s); });
   return {};
 }
 
@@ -422,6 +427,9 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
     *fs.mutable_codes() = request.codes();
   }
   if (request.claimed()) fs.set_unclaimed(false);
+  if (request.incremental_backups()) fs.set_incremental_backups(true);
+  if (request.has_restoring() && fs.has_restoring()) *fs.mutable_restoring() = request.restoring();
+  if (fs.restoring().backup_id() == 0) fs.clear_restoring();
   if (request.completed_attempt() != 0) {
     if (request.completed_attempt() != fs.creation_attempt()) return Superseded(request.fs_name());
     fs.set_incomplete(false);

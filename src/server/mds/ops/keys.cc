@@ -15,6 +15,7 @@ constexpr size_t kMaxKeyBytes = 16 << 10;  // Session tokens can have several Ki
 constexpr const char* kS3KeysOf = "s3 keys of ";
 constexpr const char* kS3ReadKeysOf = "s3 read keys of ";
 constexpr const char* kS3MaintenanceKeysOf = "s3 maintenance keys of ";
+constexpr const char* kS3ReplicaKeysOf = "s3 replica keys of ";
 constexpr const char* kRecoveryKeyOf = "recovery key of ";
 
 // The credentials become part of HTTP headers, so control characters are rejected.
@@ -43,6 +44,15 @@ Result<proto::S3Keys> UnsealS3Keys(const OpContext& context, const std::string& 
     return Fail(Code::kCorrupt,
                 "the stored S3 credentials are corrupt; replace them with 'curvefs fs keys set'");
   return keys;
+}
+
+Status SealS3Keys(const OpContext& context, const std::string& owner, const proto::S3Keys& keys,
+                  proto::SealedS3Keys* stored) {
+  RETURN_IF_ERROR(CheckKeys(keys));
+  if (!context.master_key) return NoMasterKey();
+  ASSIGN_OR_RETURN(*stored->mutable_sealed(), context.master_key->Seal(owner, keys.SerializeAsString()));
+  stored->set_version(context.random() | 1);
+  return {};
 }
 
 Result<proto::S3Keys> OpenS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only) {
@@ -78,6 +88,27 @@ Result<proto::S3Keys> OpenMaintenanceKeys(const OpContext& context, const proto:
   return UnsealS3Keys(context, kS3MaintenanceKeysOf + fs.uuid(), fs.s3_maintenance_keys());
 }
 
+Status SealReplicaKeys(const OpContext& context, const proto::S3Keys& keys, proto::FsInfo* fs) {
+  return SealS3Keys(context, kS3ReplicaKeysOf + fs->uuid(), keys, fs->mutable_replica()->mutable_keys());
+}
+
+Result<proto::S3Keys> OpenReplicaKeys(const OpContext& context, const proto::FsInfo& fs) {
+  if (!fs.replica().has_keys()) return Fail(Code::kNotFound);
+  return UnsealS3Keys(context, kS3ReplicaKeysOf + fs.uuid(), fs.replica().keys());
+}
+
+Status AdoptReplicaKeys(const OpContext& context, proto::FsInfo* fs) {
+  const bool shared = fs->has_s3_keys();
+  fs->clear_s3_keys();
+  fs->clear_s3_read_keys();
+  fs->clear_s3_maintenance_keys();
+  if (!fs->replica().has_keys()) return {};
+  ASSIGN_OR_RETURN(const proto::S3Keys keys, OpenReplicaKeys(context, *fs));
+  return shared ? SealS3Keys(context, kS3KeysOf + fs->uuid(), keys, fs->mutable_s3_keys())
+                : SealS3Keys(context, kS3MaintenanceKeysOf + fs->uuid(), keys,
+                             fs->mutable_s3_maintenance_keys());
+}
+
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*) {
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
@@ -87,15 +118,11 @@ Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysReques
     return {Code::kInvalid, "--read-only and --maintenance exclude each other"};
   proto::FsInfo fs = *found;
   if (request.has_keys()) {
-    RETURN_IF_ERROR(CheckKeys(request.keys()));
-    if (!context.master_key) return NoMasterKey();
     const auto [keys, purpose] = request.maintenance()
                                      ? std::pair(fs.mutable_s3_maintenance_keys(), kS3MaintenanceKeysOf)
                                  : request.read_only() ? std::pair(fs.mutable_s3_read_keys(), kS3ReadKeysOf)
                                                        : std::pair(fs.mutable_s3_keys(), kS3KeysOf);
-    ASSIGN_OR_RETURN(*keys->mutable_sealed(),
-                     context.master_key->Seal(purpose + fs.uuid(), request.keys().SerializeAsString()));
-    keys->set_version(context.random() | 1);
+    RETURN_IF_ERROR(SealS3Keys(context, purpose + fs.uuid(), request.keys(), keys));
   } else if (request.maintenance()) {
     fs.clear_s3_maintenance_keys();
   } else if (request.read_only()) {
@@ -116,10 +143,11 @@ void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountF
 Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateRecoveryKeyRequest& request,
                          proto::UpdateRecoveryKeyResponse* response) {
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
-  if (!found->require_token() || found->has_volume())
+  if (!found->require_token() || (found->has_volume() && !found->has_replica()))
     return {Code::kNotSupported,
             fmt::format("file system '{}' has no recovery key, because {}", request.fs_name(),
-                        found->has_volume() ? "a volume cannot store backups" : "it requires no token")};
+                        found->require_token() ? "a volume without a replica has no backups"
+                                               : "it requires no token")};
   proto::FsInfo fs = *found;
   const bool replaces = !request.new_key().empty() || !fs.has_recovery_key();
   if (replaces) {

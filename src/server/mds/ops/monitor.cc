@@ -64,7 +64,8 @@ Status EvictClient(StateTxn& txn, OpContext& context, const proto::EvictClientRe
   row.set_time_s(context.now_s());
   txn.Put(std::move(row));
   for (const auto& [key, mount] : txn.state().All<proto::Mountpoint>()) {
-    if (mount.client_id() == request.client_id()) return EndMount(txn, mount.fs_id(), mount.session_id());
+    if (mount.client_id() == request.client_id())
+      return EndMount(txn, mount.fs_id(), mount.session_id(), context.now_s());
   }
   return {};
 }

@@ -66,6 +66,7 @@ struct OpContext {
     uint64_t claimant = 0;
     proto::MaintenanceStatus status;
     int64_t renewed_s = 0;
+    bool for_move = false;
   };
   std::map<uint32_t, MaintenanceClaim> maintenance;
   // The members of cache groups, by file system id and session id.
@@ -89,6 +90,9 @@ struct OpContext {
 using Mutation = std::function<Status(StateTxn&, OpContext&)>;
 using MutateFn = std::function<void(const Mutation&, std::function<void(Status)>)>;  // See Mds::Mutate.
 
+// A client commits an object at most this long after its upload (DataOptions::max_commit_delay).
+inline constexpr int64_t kMaxCommitDelaySeconds = 600;
+
 // ---- File systems and mounts (fs.cc)
 
 Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest& request,
@@ -111,7 +115,11 @@ Status MarkFsReady(StateTxn& txn, uint32_t fs);
 // are.
 Status MarkPartitionsFormatted(StateTxn& txn, uint32_t fs, const std::vector<uint32_t>& partitions);
 // Removes the record of a mount. Returns kNotFound if its session has already ended.
-Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session);
+// If the mount may still be running, `lost_s` is the current time.
+Status EndMount(StateTxn& txn, uint32_t fs, uint64_t session, int64_t lost_s = 0);
+// Like GetFsInfo, but includes the wrapped encryption key and the volume's password, which only mounts
+// receive.
+void FillForMount(const State& state, const OpContext& context, const proto::FsInfo& fs, proto::FsInfo* out);
 // Like FindFs, but returns kNotFound instead of null.
 Result<const proto::FsInfo*> GetFsByName(const State& state, const std::string& name);
 // Returns kBusy, with the remedy, if the creation of `fs` was interrupted or is still in progress.
@@ -132,11 +140,26 @@ void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountF
 // Returns the credentials for a maintenance service, or the reason why there are none.
 Result<proto::S3Keys> OpenMaintenanceKeys(const OpContext& context, const proto::FsInfo& fs);
 
+// These access the credentials for the replica. OpenReplicaKeys returns kNotFound if there are none.
+Status SealReplicaKeys(const OpContext& context, const proto::S3Keys& keys, proto::FsInfo* fs);
+Result<proto::S3Keys> OpenReplicaKeys(const OpContext& context, const proto::FsInfo& fs);
+// Replaces all credentials for the data store by them. Mounts get them only if they got the previous ones.
+Status AdoptReplicaKeys(const OpContext& context, proto::FsInfo* fs);
+
 // These two create the recovery key if it is missing, which invalidates pointers to the file system's record.
 Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateRecoveryKeyRequest& request,
                          proto::UpdateRecoveryKeyResponse* response);
 // Adds the key to the otherwise complete response for an admitted mount, if that may create backups.
 void FillRecoveryKey(StateTxn& txn, OpContext& context, proto::MountFsResponse* response);
+
+// ---- Backups and replicas (backups.cc)
+
+Status UpdateReplica(StateTxn& txn, OpContext& context, const proto::UpdateReplicaRequest& request);
+Status GetBackupSettings(StateTxn& txn, OpContext& context, const proto::GetBackupSettingsRequest& request,
+                         proto::GetBackupSettingsResponse* response);
+uint64_t BackupSettingsDigest(const State& state, const proto::FsInfo& fs);
+// Returns kBusy, with the remedy, while `fs` is being restored or moved.
+Status CheckNotInTransit(const proto::FsInfo& fs);
 
 // ---- Invitations and hosts (membership.cc)
 

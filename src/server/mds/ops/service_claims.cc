@@ -60,11 +60,21 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
       claim != nullptr && claim->claimant != request.claimant() && !claim->status.worker().empty())
     return {Code::kBusy, fmt::format("{} maintains '{}'", claim->status.worker(), fs->fs_name())};
   if (!request.status().worker().empty()) {
+    if (!request.for_move()) RETURN_IF_ERROR(CheckNotInTransit(*fs));
+    // A service that has not ended its claim may be frozen, and may still commit a compaction.
+    if (const auto last = context.maintenance.find(id);
+        request.for_move() && last != context.maintenance.end() && !last->second.for_move &&
+        !last->second.status.worker().empty() &&
+        context.now_s() - last->second.renewed_s <= kMaxCommitDelaySeconds)
+      return {Code::kBusy, fmt::format("{} has not stopped maintaining '{}'; try again in ten minutes",
+                                       last->second.status.worker(), fs->fs_name())};
+    if (auto keys = OpenReplicaKeys(context, *fs)) *response->mutable_replica_keys() = *std::move(keys);
+    response->set_settings_digest(BackupSettingsDigest(txn.state(), *fs));
     if (auto keys = OpenMaintenanceKeys(context, *fs)) *response->mutable_s3_keys() = *std::move(keys);
     if (fs->require_token() && !request.token_hash().empty())
       RETURN_IF_ERROR(InstallServiceToken(txn, context, id, request.token_hash()));
   }
-  context.maintenance[id] = {request.claimant(), request.status(), context.now_s()};
+  context.maintenance[id] = {request.claimant(), request.status(), context.now_s(), request.for_move()};
   return {};
 }
 

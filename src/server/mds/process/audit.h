@@ -102,6 +102,10 @@ inline Audit DescribeRequest(const State&, const proto::UpdateRecoveryKeyRequest
   return MakeAudit("token", q.new_key().empty() ? "confirmed the recovery key" : "replaced the recovery key",
                    {{"fs", q.fs_name()}});
 }
+inline Audit DescribeRequest(const State&, const proto::UpdateReplicaRequest& q) {
+  return MakeAudit("fs", "changed the replica of a file system",
+                   {{"fs", q.fs_name()}, {"action", proto::UpdateReplicaRequest::Action_Name(q.action())}});
+}
 inline Audit DescribeRequest(const State&, const proto::RegisterMetaserverRequest& q) {
   if (q.address().empty()) return std::nullopt;  // It only asks for its id.
   return MakeAudit("metaserver", "registered a metaserver",

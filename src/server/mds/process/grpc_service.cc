@@ -208,6 +208,8 @@ void GrpcServiceImpl::AddMdsService() {
   Mutate<SetS3KeysRequest, SetS3KeysResponse>(&SetS3Keys);
   Mutate<ClaimMaintenanceRequest, ClaimMaintenanceResponse>(&ClaimMaintenance);
   Mutate<UpdateRecoveryKeyRequest, UpdateRecoveryKeyResponse>(&UpdateRecoveryKey);
+  Mutate<UpdateReplicaRequest, UpdateReplicaResponse>(&UpdateReplica);
+  Mutate<GetBackupSettingsRequest, GetBackupSettingsResponse>(&GetBackupSettings);
   Read<ListFsTokensRequest, ListFsTokensResponse>(&ListFsTokens);
   Read<GetFsInfoRequest, GetFsInfoResponse>([this](const State& s, const auto& q, auto* r) -> Status {
     RETURN_IF_ERROR(GetFsInfo(s, q, r));

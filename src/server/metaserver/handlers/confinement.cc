@@ -125,7 +125,12 @@ std::vector<Row> Table() {
         {"inode_id", kListedInode}}},
       {{"ReadSnapshot"},
        kAll,
-       {{"snapshot_id", kValue}, {"range", kSnapshotRanges}, {"proof", kSnapshotRanges}, {"pin", kUnset}}},
+       {{"snapshot_id", kValue},
+        {"range", kSnapshotRanges},
+        {"proof", kSnapshotRanges},
+        {"pin", kUnset},
+        {"changed_in", kUnset},
+        {"cursor", kValue}}},
       {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
       {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration"}, kAll},

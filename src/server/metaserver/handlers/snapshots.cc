@@ -17,6 +17,10 @@ PinOwner OwnerOf(const MetaTarget& target) {
   return {.fs = target.fs, .principal = target.principal};
 }
 
+const meta::VersionIndex& IndexOf(const MetaTarget& target) {
+  return target.copyset->state_machine().version_index();
+}
+
 Status PinExpiredError() {
   return {Code::kNotFound,
           "the pinned metadata view no longer exists: the leader changed, the view was idle for a minute, "
@@ -114,11 +118,13 @@ Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
   if (in.pin() != 0) {
     RETURN_IF_ERROR(CheckMayCall(target, proto::PinStateRequest()));
     const kv::View* pinned = target.copyset->FindPinnedState(in.pin(), OwnerOf(target));
-    return pinned != nullptr ? metaserver::ReadSnapshot({*pinned, reader.fs()}, in, out) : PinExpiredError();
+    return pinned != nullptr ? metaserver::ReadSnapshot({*pinned, reader.fs()}, IndexOf(target), in, out)
+                             : PinExpiredError();
   }
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
-  if (!target.subdir || in.snapshot_id() == 0) return metaserver::ReadSnapshot(reader, in, out);
+  if (!target.subdir || in.snapshot_id() == 0)
+    return metaserver::ReadSnapshot(reader, IndexOf(target), in, out);
   proto::ReadSnapshotRequest empty;
   ASSIGN_OR_RETURN(const InodeId top, Confine(target, reader, in.header().session_id(), &empty));
   ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
@@ -127,7 +133,7 @@ Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
   SnapshotSubtree subtree(view, reader.fs(), top);
   RETURN_IF_ERROR(subtree.Check(in, out));
   if (out->missing_proof_size() > 0) return {};
-  RETURN_IF_ERROR(metaserver::ReadSnapshot(reader, in, out));
+  RETURN_IF_ERROR(metaserver::ReadSnapshot(reader, IndexOf(target), in, out));
   subtree.AddProofs(out);
   return {};
 }
@@ -150,23 +156,23 @@ Status CheckTimesOfNewSnapshots(const meta::Txn& txn, const proto::SnapshotCatal
   return {};
 }
 
-Status UpdateSnapshots(const MetaTarget&, meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
+Status UpdateSnapshots(const MetaTarget& target, meta::Txn& txn, const proto::UpdateSnapshotsRequest& in,
                        proto::UpdateSnapshotsResponse* out) {
   if (in.has_capture()) return {Code::kInvalid, "a snapshot can only be started with CaptureSnapshot"};
   RETURN_IF_ERROR(
       meta::CheckPartitionPresent(txn.view(), txn.fs().fs, PartitionId(in.header().partition_id())));
   if (in.has_catalog()) RETURN_IF_ERROR(CheckTimesOfNewSnapshots(txn, in.catalog()));
-  return metaserver::UpdateSnapshots(txn, in, out);
+  return metaserver::UpdateSnapshots(txn, IndexOf(target), in, out);
 }
 
 void PinState(const MetaTarget& target, std::shared_ptr<proto::PinStateRequest> request,
               ReplyCallback reply) {
-  if (request->drain()) {
+  if (request->drain() && !request->committed_only()) {
     if (const Status s = target.copyset->Drain(target.fs); !s.ok()) return reply(FailureOf(target, s));
   }
   target.copyset->PinState(
       OwnerOf(target), request->header().session_id(), std::chrono::milliseconds(request->hold_ms()),
-      [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
+      !request->committed_only(), [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
         if (!pin) return reply(FailureOf(target, pin.error()));
         proto::PinStateResponse response;
         response.set_pin(*pin);
@@ -187,14 +193,14 @@ void CaptureSnapshot(const MetaTarget& target, std::shared_ptr<proto::UpdateSnap
     for (const uint32_t partition : request->capture().partition_id())
       RETURN_IF_ERROR(meta::CheckPartitionPresent(txn.view(), target.fs, PartitionId(partition)));
     proto::UpdateSnapshotsResponse response;
-    RETURN_IF_ERROR(metaserver::UpdateSnapshots(txn, *request, &response));
+    RETURN_IF_ERROR(metaserver::UpdateSnapshots(txn, IndexOf(target), *request, &response));
     // A retry of a request that has succeeded writes nothing.
     if (!txn.empty() && !target.copyset->pins().IsPausing(request->capture().pin(), owner))
       return Fail(Code::kStale, "mutations had already resumed");
     return response.SerializeAsString();
   };
   target.copyset->Mutate(target.fs, capture, ReplySender(target, std::move(reply)), kSnapshotRequest);
-  target.copyset->delegations().table().EndDraining();
+  if (!request->capture().with_transactions()) target.copyset->delegations().table().EndDraining();
   target.copyset->pins().Drop(request->capture().pin(), owner);
 }
 

@@ -461,6 +461,8 @@ void GetBacklog(const CopysetCall& call, HostedCopyset& hosted, const proto::Get
   response.set_freed_objects(backlog->freed_objects);
   response.set_unclaimed_accounts(backlog->unclaimed_accounts);
   response.set_fingerprint(backlog->fingerprint);
+  const auto& saved = hosted.copyset->state_machine().version_index().saved();
+  if (saved.contains(fs.fs)) response.set_saved_versions(saved.at(fs.fs).count);
   call.Respond(response);
 }
 

@@ -67,7 +67,13 @@ void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage
   Timestamp last = created;
   for (const proto::Snapshot& snapshot : catalog->snapshot()) {
     if (!snapshot.uploaded()) continue;
+    if (snapshot.replica_id() != 0) {
+      *out->mutable_replicated() = snapshot;
+      out->set_replica_age_s(AgeInSeconds({snapshot.created_ns()}, now));
+      continue;
+    }
     last = {snapshot.created_ns()};
+    if (snapshot.restored()) out->set_restored_snapshot_id(snapshot.id());
     out->set_backup_snapshot_id(snapshot.id());
     if (std::ranges::count(out->backup_key_id(), snapshot.recovery_key_id()) == 0)
       out->add_backup_key_id(snapshot.recovery_key_id());
@@ -76,6 +82,8 @@ void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage
   out->set_backup_age_s(std::min(AgeInSeconds(last, now), AgeInSeconds(created, now)));
   if (catalog->schedule().has_backup_interval_s())
     out->set_backup_interval_s(catalog->schedule().backup_interval_s());
+  out->set_describes_backups(true);
+  *out->mutable_backup_status() = catalog->status();
   DescribeScheduledSnapshots(*catalog, created, now, out);
 }
 
@@ -154,6 +162,12 @@ void DescribeChanges(const HostedCopyset& hosted, proto::FsUsage* out) {
     return true;
   });
   out->set_changed_after_snapshot_id(outdated.value);
+  for (const auto& [snapshot, time] :
+       hosted.copyset->changes().ListFirstChanges(FsId(out->fs_id()), Clock::System().Steady())) {
+    proto::FsUsage::FirstChange& change = *out->add_first_change();
+    change.set_snapshot_id(snapshot.value);
+    change.set_age_s(static_cast<uint64_t>((Clock::System().Steady() - time) / std::chrono::seconds(1)));
+  }
 }
 
 void DescribeSessions(const HostedCopyset& hosted,

@@ -5,6 +5,7 @@
 
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::metaserver {
 namespace {
@@ -32,7 +33,23 @@ SnapshotId ChangeFinder::NewestOutdatedSnapshot(FsId fs, PartitionId partition) 
   return entry.second.outdated;
 }
 
-void ChangeFinder::Continue() {
+ChangeFinder::FirstChanges ChangeFinder::ListFirstChanges(FsId fs, SteadyTime now) {
+  NoteFirstChanges(now);
+  return first_changes_->contains(fs) ? first_changes_->at(fs) : FirstChanges();
+}
+
+void ChangeFinder::NoteFirstChanges(SteadyTime now) {
+  const SteadyTime seen = first_changes_ ? now : SteadyTime();  // An earlier change can be of any age.
+  if (!first_changes_) first_changes_.emplace();
+  for (const auto& [fs, saved] : index_.saved()) {
+    FirstChanges& changes = (*first_changes_)[fs];
+    changes.try_emplace(saved.newest, seen);
+    if (changes.size() > proto::kMaxFirstChanges) changes.erase(changes.begin());
+  }
+}
+
+void ChangeFinder::Continue(SteadyTime now) {
+  NoteFirstChanges(now);
   const auto next = std::ranges::find_if(passes_, [](const auto& e) { return !e.second.cursor.empty(); });
   if (next != passes_.end()) Advance(*next, kVersionsPerSecond);
 }

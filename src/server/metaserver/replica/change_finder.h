@@ -10,24 +10,34 @@
 #include <string>
 #include <utility>
 
+#include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "meta/kv/view.h"
+#include "meta/model/version_index.h"
 
 namespace curvefs::metaserver {
 
 class ChangeFinder {
  public:
-  // `applied` must outlive this object.
-  explicit ChangeFinder(const kv::View& applied) : state_(applied) {}
+  // The arguments must outlive this object.
+  ChangeFinder(const kv::View& applied, const meta::VersionIndex& index) : state_(applied), index_(index) {}
 
   // Returns the newest snapshot that is known to lack a change, or 0. Each call starts or continues a pass
   // over the versions, and does a bounded amount of work. A later call thus reports what Continue has found.
   SnapshotId NewestOutdatedSnapshot(FsId fs, PartitionId partition);
-  // Advances one unfinished pass. Call it about once a second.
-  void Continue();
-  void Clear() { passes_.clear(); }
+  // Returns when a record first changed after each of the last few snapshots, if this leader has seen that.
+  using FirstChanges = std::map<SnapshotId, SteadyTime>;
+  FirstChanges ListFirstChanges(FsId fs, SteadyTime now);
+  // Advances one unfinished pass, and notes first changes. Call it about once a second.
+  void Continue(SteadyTime now);
+  void Clear() {
+    passes_.clear();
+    first_changes_.reset();
+  }
 
  private:
+  void NoteFirstChanges(SteadyTime now);
+
   struct Pass {
     SnapshotId outdated;
     std::string cursor;  // Empty unless the pass is unfinished.
@@ -36,7 +46,9 @@ class ChangeFinder {
   void Advance(Passes::value_type& entry, size_t max_versions);
 
   const kv::View& state_;
+  const meta::VersionIndex& index_;
   Passes passes_;
+  std::optional<std::map<FsId, FirstChanges>> first_changes_;  // Unset until the first call of Continue.
 };
 
 }  // namespace curvefs::metaserver

@@ -39,7 +39,7 @@ class ChangeFinderTest : public testing::Test {
   const meta::FsContext fs_;
   const std::unique_ptr<kv::KVStore> store_ = kv::MakeScratchStore();
   meta::VersionKeeper keeper_;
-  ChangeFinder finder_{*store_};
+  ChangeFinder finder_{*store_, keeper_.index()};
 };
 
 TEST_F(ChangeFinderTest, ReportsNewestSnapshotBeforeAChange) {
@@ -63,8 +63,19 @@ TEST_F(ChangeFinderTest, FindsOneChangeBehindManyAccessTimes) {
   Apply([&](meta::Txn& txn) { txn.Del(meta::InodeKey(fs_.fs, InodeId(kLastInode))); });
   finder_.Clear();
   EXPECT_EQ(Outdated(), 0u) << "a request does a bounded amount of work";
-  finder_.Continue();
+  finder_.Continue({});
   EXPECT_EQ(Outdated(), 1u);
+}
+
+TEST_F(ChangeFinderTest, RemembersWhenEachSnapshotWasFirstOutdated) {
+  const auto at = [](int seconds) { return SteadyTime(std::chrono::seconds(seconds)); };
+  Snapshot(1);
+  finder_.Continue(at(10));
+  for (const int time : {20, 30}) {
+    Apply([&](meta::Txn& txn) { Put(txn, {.id = InodeId(time), .ctime = {1}}); });
+    finder_.Continue(at(time));
+  }
+  EXPECT_EQ(finder_.ListFirstChanges(fs_.fs, at(40)), (ChangeFinder::FirstChanges{{SnapshotId(1), at(20)}}));
 }
 
 }  // namespace

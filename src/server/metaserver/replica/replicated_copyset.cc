@@ -66,7 +66,7 @@ ReplicatedCopyset::ReplicatedCopyset(std::unique_ptr<CopysetStateMachine> state_
       repair_locks_(repair_lock_table_, proposals_, file_systems_, read_leases_, delegation_table_, sessions_,
                     session_table_, clock),
       orphans_(pipeline_, proposals_, file_systems_, repair_lock_table_, session_table_, pins_),
-      changes_(state_machine_->view()),
+      changes_(state_machine_->view(), state_machine_->version_index()),
       scrubber_(proposals_, clock, options_.scrub_interval) {
   state_machine_->set_observer(this);
 }
@@ -141,7 +141,7 @@ void ReplicatedCopyset::RunMaintenance() {
   FenceEvictedClients();
   exchange_.Activate();
   file_systems_.ContinueCounting();
-  changes_.Continue();
+  changes_.Continue(clock_.Steady());
   if (!pins_.paused()) {
     for (const auto& drop : trash_.TakeExcess())  // The background pass makes up for a failure.
       Mutate(drop.first, [op = drop.second](meta::Txn& txn) { return op.Evaluate(txn); }, [](const auto&) {});
@@ -278,11 +278,11 @@ Status ReplicatedCopyset::Drain(FsId fs) {
   return s;
 }
 
-void ReplicatedCopyset::PinState(PinOwner owner, uint64_t session, Duration max_pause,
+void ReplicatedCopyset::PinState(PinOwner owner, uint64_t session, Duration max_pause, bool recall,
                                  std::function<void(Result<uint64_t>)> done) {
   if (!proposals_.leads()) return done(Fail(Code::kNotLeader));
   if (Status s = repair_lock_table_.Admit(owner.fs, session); !s.ok()) return done(Fail(s));
-  if (Status s = RecallAllDelegations(owner.fs); !s.ok()) return done(Fail(s));
+  if (Status s = recall ? RecallAllDelegations(owner.fs) : Status(); !s.ok()) return done(Fail(s));
   const auto pin = pins_.Pause(owner, max_pause, clock_.Steady(), options_.handle_salt());
   if (!pin) return done(pin);
   proposals_.WaitForPending([this, id = *pin, owner, done = std::move(done)](const Status& s) {

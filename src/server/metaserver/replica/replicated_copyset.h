@@ -162,8 +162,9 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // prepared transactions are left.
   Status Drain(FsId fs);
   // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
-  // resulting state. See ReadViews. Fails with kUnavailable while delegations are being recalled.
-  void PinState(PinOwner owner, uint64_t session, Duration max_pause,
+  // resulting state. See ReadViews. With `recall`, it fails with kUnavailable until all delegations have
+  // ended.
+  void PinState(PinOwner owner, uint64_t session, Duration max_pause, bool recall,
                 std::function<void(Result<uint64_t>)> done);
   // See ReadViews::Find.
   const kv::View* FindPinnedState(uint64_t pin, PinOwner owner) {

@@ -371,18 +371,20 @@ function treemap(directory) {
 }
 
 function retentionCards(fs, retention) {
-  const {snapshots, backups} = retention, verified = backups.findLast(backup => backup.verified);
+  const {snapshots, backups, backup, replica} = retention;
   const fact = (name, value) => el('div.item.row', name, el('span.muted.tight', value));
   const hint = (text, command) => el('div.item.muted', `${text} with `, el('code', command), '.');
   const token = fs.require_token ? ' --token-file FILE' : '';
+  const health = state => state ? [
+    fact('Newest', state.age_seconds === null ? 'none' : `${duration(state.age_seconds)} old`),
+    fact('Lag', state.lag_seconds ? duration(state.lag_seconds) : 'none'),
+    fact('Last drill', !state.drilled ? 'none' : `${utcTime(state.drilled)}, ${state.drill_error ? 'failed' : 'passed'}`)] : [];
   return el('div.zones',
     card(`Snapshots (${count(snapshots.length)})`, snapshots.length === 0 ? hint('Take one', `curvefs snapshot create ${fs.name} NAME${token}`)
       : el('div.list', snapshots.map(s => fact(s.name, utcTime(s.created))).reverse())),
-    card(`Backups (${count(backups.length)})`, fs.volume_bytes ? hint('A volume has no backups. Save its metadata', `curvefs dump ${fs.name} FILE${token}`)
-      : backups.length === 0 ? hint('Create one', `curvefs backup create ${fs.name}${token}`) : [
-        fact('Newest', utcTime(backups.at(-1).created)),
-        fact('Newest verified', verified ? utcTime(verified.created) : 'none'),
-        verified ? fact('Verified at', utcTime(verified.verified)) : hint('Verify one on a mount', 'curvefs backup verify MNT')]),
+    card(`Backups (${count(backups.length)})`, fs.volume_bytes ? el('div.item.muted', 'A volume has backups only in a replica.')
+      : backups.length === 0 ? hint('Create one', `curvefs backup create ${fs.name}${token}`) : health(backup)),
+    card('Replica', replica ? [fact('Store', replica.url), ...health(replica)] : hint('Add one', `curvefs replica add ${fs.name} URL`)),
     card('Trash',
       fact('Retention', retention.trash_seconds ? duration(retention.trash_seconds) : 'off'),
       fact('Entries', (retention.trash_truncated ? 'more than ' : '') + count(retention.trash_entries)),

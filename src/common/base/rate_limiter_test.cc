@@ -1,8 +1,8 @@
-#include "tools/maintenance/rate_limiter.h"
+#include "common/base/rate_limiter.h"
 
 #include <gtest/gtest.h>
 
-namespace curvefs::maintenance {
+namespace curvefs {
 namespace {
 
 using std::chrono::seconds;
@@ -21,4 +21,4 @@ TEST(RateLimiter, NeverDelaysWithoutLimit) {
 }
 
 }  // namespace
-}  // namespace curvefs::maintenance
+}  // namespace curvefs

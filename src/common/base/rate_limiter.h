@@ -8,7 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/mutex.h"
 
-namespace curvefs::maintenance {
+namespace curvefs {
 
 // Thread-safe.
 class RateLimiter {
@@ -34,4 +34,4 @@ class RateLimiter {
   SteadyTime paid_until_ CURVEFS_GUARDED_BY(mu_){};
 };
 
-}  // namespace curvefs::maintenance
+}  // namespace curvefs

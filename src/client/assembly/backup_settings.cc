@@ -1,0 +1,75 @@
+#include "client/assembly/backup_settings.h"
+
+#include "client/assembly/cluster_data.h"
+
+namespace curvefs::fs {
+namespace {
+
+constexpr char kBackupSettingsFile[] = "/backup-settings";
+
+}  // namespace
+
+Result<BackupService::Settings> FetchBackupSettings(client::MdsClient& mds, FsId fs,
+                                                    const std::string& token) {
+  proto::GetBackupSettingsRequest request;
+  request.set_fs_id(fs.value);
+  request.set_token(token);
+  ASSIGN_OR_RETURN(const auto response,
+                   mds.Call<proto::GetBackupSettingsResponse>("MdsService/GetBackupSettings", request));
+  const proto::FsInfo& info = response.fs();
+  BackupService::Settings settings{.recovery_key = response.recovery_key(),
+                                   .uploads_pending = !info.writeback_cache().empty()};
+  ASSIGN_OR_RETURN(*settings.stored.mutable_image(), ImageOf(info));
+  settings.stored.set_incremental(info.incremental_backups());
+  *settings.stored.mutable_token() = response.token();
+  settings.stored.set_shares_keys(info.has_s3_keys());
+  if (info.has_replica()) *settings.stored.mutable_replica() = info.replica();
+  return settings;
+}
+
+Result<proto::BackupSettings> ReadBackupSettings(Disk& disk, const std::string& dir) {
+  const std::string path = dir + kBackupSettingsFile;
+  const auto encoded = disk.ReadWholeFile(path, /*max_bytes=*/1 << 20);
+  if (!encoded && encoded.error().code() != Code::kNotFound) return Fail(encoded.error());
+  proto::BackupSettings settings;
+  if (settings.ParseFromString(encoded.value_or(""))) return settings;
+  return Fail(Code::kCorrupt,
+              path + " is damaged; delete it, and repeat 'curvefs backup upgrade' and 'curvefs replica add'");
+}
+
+Status WriteBackupSettings(Disk& disk, const std::string& dir, const proto::BackupSettings& settings) {
+  return disk.WriteFileAtomically(dir + kBackupSettingsFile, settings.SerializeAsString());
+}
+
+std::string ReplicaUrl(const proto::ReplicaInfo& replica) {
+  proto::BackupSettings settings;
+  *settings.mutable_replica() = replica;
+  return DataStoreText(ReplicaAsFs(settings));
+}
+
+proto::FsInfo ReplicaAsFs(const proto::BackupSettings& settings) {
+  proto::FsInfo fs;
+  fs.set_fs_name(settings.image().name());
+  fs.set_uuid(settings.image().uuid());
+  if (settings.replica().has_s3()) {
+    *fs.mutable_s3() = settings.replica().s3();
+  } else {
+    fs.set_directory(settings.replica().directory());
+  }
+  return fs;
+}
+
+ObjectsOptions WithReplicaKeys(ObjectsOptions options, const proto::BackupSettings& settings) {
+  if (const proto::S3Keys& keys = settings.replica_keys(); settings.has_replica_keys())
+    options.credentials = {keys.access_key(), keys.secret_key(), keys.session_token()};
+  return options;
+}
+
+Result<OpenedObjects> OpenReplicaStore(Disk& disk, const proto::BackupSettings& settings,
+                                       const ObjectsOptions& options,
+                                       std::shared_ptr<MetadataGeneration> metadata) {
+  return OpenDataStore(disk, ReplicaAsFs(settings), WithReplicaKeys(options, settings), /*read_only=*/false,
+                       std::move(metadata));
+}
+
+}  // namespace curvefs::fs

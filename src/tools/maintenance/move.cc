@@ -1,0 +1,181 @@
+#include "tools/maintenance/move.h"
+
+#include <unistd.h>
+
+#include <random>
+
+#include "client/assembly/backup_settings.h"
+#include "client/assembly/cluster_data.h"
+#include "client/assembly/fs_info.h"
+#include "client/local_state/mount_identity.h"
+#include "common/base/format.h"
+#include "common/net/token.h"
+#include "meta/model/store_generation.h"
+#include "tools/admin/replicas.h"
+#include "tools/maintenance/fs_maintainer.h"
+
+namespace curvefs::maintenance {
+namespace {
+
+using Request = proto::UpdateReplicaRequest;
+
+// Stands for a copy of the metadata that does not exist. After its takeover, no client writes to the store.
+class NoSuccessor final : public fs::MetadataGeneration {
+ public:
+  Result<State> Advance(uint64_t, uint32_t, bool) override { return State{.generation = UINT64_MAX}; }
+  Result<State> TakeOver(uint64_t store_generation) override {
+    ASSIGN_OR_RETURN(const uint64_t generation, meta::NextStoreEpoch(store_generation, store_generation));
+    return State{.generation = generation};
+  }
+  std::string name() const override { return "the moved file system"; }
+};
+
+// Holds the claim on a file system that is moving, which provides the token and the credentials.
+class MoveClaim {
+ public:
+  MoveClaim(admin::Cluster& cluster, const proto::FsInfo& fs, const std::string& token) : cluster_(cluster) {
+    std::random_device random;
+    request_.set_fs_id(fs.fs_id());
+    request_.set_claimant(uint64_t{random()} << 32 | random() | 1);
+    request_.set_token_hash(net::TokenHash(token));
+    request_.set_for_move(true);
+    request_.mutable_status()->set_worker("curvefs replica promote");
+  }
+  ~MoveClaim() {
+    request_.clear_status();
+    (void)Send();
+  }
+
+  // Waits until the maintenance service has stopped. The claim need not be renewed, because no service gets
+  // one.
+  Result<proto::ClaimMaintenanceResponse> Acquire() {
+    for (const SteadyTime until = Clock::System().Steady() + std::chrono::seconds(30);;
+         SleepFor(std::chrono::milliseconds(200))) {
+      auto reply = Send();
+      if (reply || reply.error().code() != Code::kBusy || Clock::System().Steady() >= until) return reply;
+    }
+  }
+
+ private:
+  Result<proto::ClaimMaintenanceResponse> Send() {
+    return cluster_.mds().Call<proto::ClaimMaintenanceResponse>("MdsService/ClaimMaintenance", request_);
+  }
+
+  admin::Cluster& cluster_;
+  proto::ClaimMaintenanceRequest request_;
+};
+
+// The drill copies the objects that earlier backups had to leave out. An interrupted backup is of an earlier
+// state, so one backup may not be enough.
+Status UpdateReplicaStore(fs::BackupService& backups, client::SnapshotClient& client) {
+  for (;;) {
+    ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
+    ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
+    site.in_replica = true;
+    const auto complete = fs::BackupsIn(catalog, site.replica_id());
+    ASSIGN_OR_RETURN(const bool changed,
+                     complete.empty() ? true : fs::HasChangedSince(site, catalog, *complete.back()));
+    if (!changed) return backups.Drill(fs::BackupService::kReplica);
+    RETURN_IF_ERROR(StatusOnly(backups.BackUp(fs::BackupService::kReplica, nullptr)));
+  }
+}
+
+// The replica's backups are treated like those from before a restore, and the next backup is full.
+Status AdoptReplicaBackups(client::SnapshotClient& client, uint64_t replica_id) {
+  return client::UpdateCatalog(client, [&](proto::SnapshotCatalog& catalog) {
+    const auto complete = fs::BackupsIn(catalog, replica_id);
+    const uint32_t newest = complete.empty() ? 0 : complete.back()->id();
+    for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
+      if (snapshot.kind() != proto::Snapshot::BACKUP) continue;
+      if (snapshot.id() != newest) snapshot.set_state(proto::Snapshot::DELETING);
+      snapshot.clear_replica_id();
+      snapshot.clear_chain();
+      snapshot.clear_digest();
+      snapshot.set_restored(true);
+    }
+    catalog.clear_status();
+    return Status();
+  });
+}
+
+// Sets `may_cancel` to false once the previous store may have become read-only.
+Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveOptions& options,
+                   bool* may_cancel) {
+  MaintainerOptions access{.name = fmt::format("{} {}", fs::HostName(), ::getpid()),
+                           .store = {.s3_ca = options.s3_ca}};
+  ASSIGN_OR_RETURN(access.token, net::NewToken());
+  MoveClaim claim(cluster, fs, access.token);
+  ASSIGN_OR_RETURN(const proto::ClaimMaintenanceResponse granted, claim.Acquire());
+  if (const proto::S3Keys& keys = granted.s3_keys(); granted.has_s3_keys())
+    access.store.credentials = {keys.access_key(), keys.secret_key(), keys.session_token()};
+  access.replica_keys = [&] {
+    return granted.has_replica_keys() ? std::optional(granted.replica_keys()) : std::nullopt;
+  };
+  ASSIGN_OR_RETURN(const auto meta, OpenMetadata(cluster, fs, access));
+  client::ClusterSnapshots snapshots(*meta);
+  const fs::BackupService::Options backup_options = BackupOptionsOf(cluster, fs, access);
+  if (options.store_is_lost) {
+    ASSIGN_OR_RETURN(const auto settings, backup_options.read_settings());
+    ASSIGN_OR_RETURN(const fs::OpenedObjects replica, backup_options.open_replica(settings.stored));
+    RETURN_IF_ERROR(replica.writable);
+  } else {
+    ASSIGN_OR_RETURN(const fs::OpenedObjects old,
+                     fs::OpenDataStore(Disk::Posix(), fs, access.store, /*read_only=*/false,
+                                       std::make_shared<NoSuccessor>()));
+    fs::BackupService backups(snapshots, *old.store, backup_options);
+    RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
+    *may_cancel = false;
+    RETURN_IF_ERROR(old.ownership->TakeOver());
+    // A mount that has lost contact with the MDS may have written until now.
+    ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(snapshots));
+    ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
+    site.in_replica = true;
+    ASSIGN_OR_RETURN(const bool changed,
+                     fs::HasChangedSince(site, catalog, *fs::BackupsIn(catalog, site.replica_id()).back()));
+    if (changed) RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
+  }
+  return AdoptReplicaBackups(snapshots, fs.replica().id());
+}
+
+}  // namespace
+
+Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const MoveOptions& options) {
+  ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), fs_name));
+  if (!fs.has_replica())
+    return {Code::kNotFound, fmt::format("'{}' has no replica; see 'curvefs help replica'", fs_name)};
+  RETURN_IF_ERROR(admin::UpdateReplica(cluster, fs_name, Request::BEGIN_MOVE, fs.replica()));
+  bool may_cancel = !fs.moving();
+  const Status s = PrepareMove(cluster, fs, options, &may_cancel);
+  if (s.ok()) return admin::UpdateReplica(cluster, fs_name, Request::FINISH_MOVE, fs.replica());
+  if (may_cancel && admin::UpdateReplica(cluster, fs_name, Request::CANCEL_MOVE, fs.replica()).ok())
+    return {s.code(), s.message() + "; nothing has changed"};
+  return {s.code(),
+          s.message() + "; repeat the command, because the file system cannot be mounted until then"};
+}
+
+Status MoveToReplica(fs::FileSystem& file_system) {
+  fs::FsDir& dir = *file_system.dir();
+  ASSIGN_OR_RETURN(proto::BackupSettings settings, fs::ReadBackupSettings(Disk::Posix(), dir.path()));
+  if (!settings.has_replica())
+    return {Code::kNotFound, fmt::format("{} has no replica; see 'curvefs help replica'", dir.path())};
+  if (!settings.replica().has_s3() || store::IsVolumeUrl(dir.description().url.data))
+    return {Code::kNotSupported,
+            "a standalone file system can move only to a bucket, and not from a volume; restore it from its "
+            "replica"};
+  ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), {}));
+  fs::Maintainer& maintainer = file_system.maintainer();
+  client::SnapshotClient& snapshots = maintainer.snapshots().client();
+  // The store has changed already if only the last step was interrupted.
+  if (url.data != dir.description().url.data || url.s3_endpoint != dir.description().url.s3_endpoint) {
+    RETURN_IF_ERROR(file_system.vfs().Shutdown());  // Stops the compaction.
+    RETURN_IF_ERROR(UpdateReplicaStore(maintainer.backups(), snapshots));
+    RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, settings.replica().id()));
+  }
+  RETURN_IF_ERROR(file_system.Shutdown());
+  RETURN_IF_ERROR(dir.SetStoreUrl(url));
+  settings.clear_replica();
+  settings.clear_replica_keys();
+  return fs::WriteBackupSettings(Disk::Posix(), dir.path(), settings);
+}
+
+}  // namespace curvefs::maintenance
