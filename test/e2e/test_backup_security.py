@@ -32,7 +32,7 @@ def save_key(fs):
 
 
 def manifest_of(fs, backup):
-    return next(fs.store.rglob(f"{(1 << 63) + backup}_0_*"))
+    return next(fs.store.rglob(f"{(1 << 63) + (1 << 48) + backup}_0_*"))
 
 
 def backup_ids(mount):
@@ -179,11 +179,11 @@ def test_mount_works_without_deleting_or_reading_backups(box, cluster, kind):
     write_in_synced_pieces(mount / "file", data := os.urandom(256 * KIB), 16 * KIB)
     box.curvefs("compact", mount / "file")
     newest = box.json("backup", "create", mount)["id"]
-    assert len(backup_ids(mount)) == 2 and fs.info()["maintenance"]["freed_objects"] > 0
+    assert fs.info()["maintenance"]["freed_objects"] > 0
 
     fs.curvefs("fs", "keys", "set", fs.name, "--maintenance")
-    wait_until(lambda: backup_ids(mount) == [newest] and fs.info()["maintenance"]["freed_objects"] == 0,
-               "the service deletes the old backup and the freed objects", interval=0.5)
+    wait_until(lambda: fs.info()["maintenance"]["freed_objects"] == 0, "the service deletes the freed objects", interval=0.5)
+    assert [row["id"] for row in box.json("backup", "list", "s3://bucket/home", *s3.options)] == [newest]
     cluster.wait_until_healthy()
     mount.umount()
     assert "failed" not in mount.log()

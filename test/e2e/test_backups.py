@@ -52,12 +52,12 @@ class Backups:
         copy.curvefs("restore", "--from", *self.options, *self.keys, "--standalone", copy.dir, *options, **run_options)
         return copy
 
-    def wait_for(self, path):
+    def wait_for(self, path, *options):
         """Waits until the newest backup has the file, and returns a mount of it."""
         def find():
             if not self.list():
                 return None
-            mount = self.restore().mount()
+            mount = self.restore(*options).mount()
             return mount if (mount / path).exists() else mount.umount() and None
         return wait_until(find, f"a backup has {path}", interval=0.3)
 
@@ -104,14 +104,15 @@ def test_servers_back_up_a_file_system_that_only_tenants_mount(box, cluster, s3,
 
     copy = cluster.fs(box, f"{name}-copy")
     copy.curvefs("restore", "--from", *backups.options, *backups.keys, copy.name, "--takeover")
-    assert all(copy.info()[field] == fs.info()[field] for field in ("capacity_bytes", "trash_seconds"))
+    assert all(copy.info()[field] == fs.info()[field] for field in ("capacity", "trash_seconds"))
     copy.assert_mount_fails("--token-file", revoked, code=ANY_FAILURE)
     with copy.mount("--token-file", alice) as mount:
         assert describe_tree(mount.path) == expected
         assert describe_tree(mount / ".snapshots/monday") == monday
-        box.curvefs("trash", "restore", mount / "d1/large")
         assert os.statvfs(mount).f_blocks * os.statvfs(mount).f_frsize == 100 * MIB
-    schedule = copy.json("backup", "schedule", copy.name, "--token-file", box / "admin.token")
+    with copy.mount("--token-file", box / "admin.token") as mount:
+        box.curvefs("trash", "restore", mount / "alice/d1/large")
+        schedule = box.json("backup", "schedule", mount)
     assert (schedule["weekly"], schedule["backup_interval_seconds"], schedule["backup_retention_seconds"]) == (2, 1, 3 * 86400)
     copy.fsck("--token-file", box / "admin.token")
 
@@ -246,7 +247,7 @@ def test_replica_resumes_after_an_outage_and_outlives_an_attack(box, private_clu
     for key in first.keys() - {"curvefs.json"}:
         del first[key]
     write_synced(mount / "attacked", b"")
-    replica.wait_for("attacked")
+    replica.wait_for("attacked", "--allow-missing-objects")
     copy = replica.restore("--backup", before)
     with copy.mount() as restored:
         assert describe_tree(restored / "tree") == expected

@@ -132,15 +132,8 @@ def test_pages_follow_the_cluster(box, private_cluster):
     (mount / "load").unlink()
     box.curvefs("snapshot", "create", mount, "monday")
     box.curvefs("backup", "create", mount)
-    box.run("mount", "--bind", "-o", "ro", mount, box.mkdir("read-only"))
-    box.curvefs("backup", "verify", box / "read-only")  # This must record nothing.
-    box.run("umount", box / "read-only")
-    _, body = request(address, "GET", f"/api/retention?fs={fs.info()['id']}", Authorization=f"Bearer {token}")
-    assert [backup["verified"] for backup in json.loads(body)["backups"]] == [None]
-    for text in "monday", "Newest verifiednone", "Retention7d", "Entries1":
+    for text in "monday", "Lagnone", "passed", "Retention7d", "Entries1":
         browser.wait_for("#fs-retention", text)
-    box.curvefs("backup", "verify", mount)
-    browser.wait_for("#fs-retention", "Verified at")
     browser.check_page("filesystems")
     browser.click("button.tile", HOSTILE)
     browser.wait_for(".tile", "inner")

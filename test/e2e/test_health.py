@@ -213,7 +213,7 @@ def test_overdue_backups_and_snapshots_of_a_changed_file_system(box, private_clu
             write_synced(box.mkdir(mount / name) / "file", b"old")
         box.curvefs("snapshot", "schedule", mount, "--hourly", 2)
         wait_until(lambda: os.listdir(mount / ".snapshots"), "the scheduled snapshot exists")
-        box.curvefs("backup", "schedule", mount, "--every", "1h")
+        box.curvefs("backup", "schedule", mount, "--every", "2s")
         box.curvefs("backup", "create", mount)
         assert (mount / "a/file").read_bytes() == b"old"  # An access time is not a change.
     token = fs.create_token("tenant", "--subdir", "/b")[1]
@@ -223,7 +223,7 @@ def test_overdue_backups_and_snapshots_of_a_changed_file_system(box, private_clu
                 if row["name"] in ("backups", "snapshots") and row["severity"] not in ("ok", "notice")}
 
     for name in METASERVERS:  # Three hours pass.
-        cluster.restart_with(name, {}, env=box.wrong_clock(3 * 3600))
+        cluster.restart_with(name, {"--maintenance": "false"}, env=box.wrong_clock(3 * 3600))
     wait_until(lambda: cluster.status()["copysets"]["led"] == len(fs.copysets()), "the copysets have leaders")
     assert overdue() == {}
     with fs.mount("--token-file", token) as tenant:

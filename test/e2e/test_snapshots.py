@@ -31,7 +31,7 @@ def snapshot(mount, command, *args, **options):
 
 def backup_objects(store, backup):
     """Returns the manifest and the parts of a backup."""
-    return sorted(store.rglob(f"{(1 << 63) + backup}_*"))
+    return sorted(store.rglob(f"{(1 << 63) + (1 << 48) + backup}_*"))
 
 
 def test_snapshot_keeps_the_tree_and_returns_its_space(box, fs):
@@ -209,6 +209,7 @@ def test_schedule_takes_snapshots_and_retains_backups(box, fs):
     seen = set()
 
     def has_expired_backups():
+        os.utime(mount)
         current = {row["id"] for row in box.json("backup", "list", mount) if "error" not in row}
         seen.update(current)
         return len(seen) >= 3 and len(current) == 2

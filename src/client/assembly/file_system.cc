@@ -181,7 +181,10 @@ void FileSystem::StartMaintainer(const Status& writable, bool in_s3, const Clock
           [this](std::string_view name) {
             vfs_->kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
           }};
-  options.backups = {.in_s3 = in_s3, .on_volume = opened_.volume != nullptr, .key = stack_.key};
+  options.backups = {.in_s3 = in_s3,
+                     .on_volume = opened_.volume != nullptr,
+                     .key = stack_.key,
+                     .may_delete = opened_.may_delete};
   backend_->ConfigureBackups(&options.backups);
   maintainer_ = std::make_unique<Maintainer>(backend_->snapshots(), *meta_, *uncached_store_,
                                              meta_->SharedClock(clock), std::move(options));

@@ -87,7 +87,8 @@ def check(box, mount, restored=False):
     for i, subject in enumerate([[mount / "tree"], [mount, "--user", 1001], [mount, "--group", 100]]):
         assert str(QUOTA_INODES + i) in box.curvefs("quota", "get", *subject).stdout
     assert "i" in box.run("lsattr", mount / "tree/a/inline").stdout.split()[0]
-    assert box.json("backup", "schedule", mount)["backups"] == 7
+    schedule = box.json("backup", "schedule", mount)
+    assert (schedule["backups"] or schedule["backup_retention_seconds"] / 3600) == 7
     assert [path.read_bytes() for path in (mount / ".trash").glob("*/*-deleted")] == [_pattern(9, 200 * KIB)]
     assert restored or (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
 

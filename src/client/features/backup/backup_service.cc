@@ -187,6 +187,8 @@ Status BackupService::Drill(Target target) {
       MutableStatusIn(catalog, site.replica_id()).set_drill_due_ns(client_.Now().ns + kDrillRetry.count());
       return Status();
     }));
+    // The creator of the last backup may have been unable to delete the expired ones.
+    (void)ExpireBackups(site);
     uint64_t backup_id = 0;
     Status s = VerifyNewest(site, &backup_id);
     if (s.code() == Code::kNotFound && options_.read_settings().value_or(Settings()).uploads_pending) {

@@ -22,6 +22,8 @@ class BackupService {
   struct Options {
     bool in_s3 = false, on_volume = false;
     std::optional<DataKey> key;
+    // Credentials that cannot delete usually cannot read backups either, so drills are left to a service.
+    std::function<bool()> may_delete = [] { return true; };
     std::function<Result<Settings>()> read_settings;
     // Null if this process has no access to the replica.
     std::function<Result<OpenedObjects>(const proto::BackupSettings&)> open_replica;
@@ -39,6 +41,7 @@ class BackupService {
   Result<BackupSite> Site(const proto::SnapshotCatalog& catalog);
   // Returns kNotSupported if the data store is a volume.
   Status CheckStoresBackups() const;
+  bool can_drill(Target target) const { return target == kReplica || options_.may_delete(); }
   bool can_replicate() const { return options_.open_replica != nullptr; }
   // Returns the time between automatic backups, or 0 if there are none.
   Duration Interval(Target target, const proto::SnapshotSchedule& schedule,

@@ -178,6 +178,7 @@ Status Maintainer::PlanBackups(BackupService::Target target, const BackupSite& s
   // A service cannot read the backup that a mount of version 0.1.0 has encrypted with the data key.
   if (!complete.back()->has_chain() && !site.keys.data && !site.settings.image().wrapped_key().empty())
     return {};
+  if (!backups_.can_drill(target)) return {};
   const Duration until_drill(status.drill_due_ns() - now.ns);
   plan->Add(long_jobs_[target], until_drill > std::chrono::hours(25) ? Duration() : until_drill,
             [=, this] { return RunLongJob([=, this] { return backups_.Drill(target); }); });
