@@ -1,5 +1,7 @@
 #include "store/cloud/client.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <charconv>
 #include <deque>
@@ -371,16 +373,30 @@ Result<std::unique_ptr<Client::Request>> Client::StartUpload(Operation operation
     known = upload_requirements_;
   }
   constexpr size_t kMinCrc32cBytes = 256 << 10;  // The SHA-256 of a smaller body costs less than its request.
+  const bool wants_crc32c = options_.payload == Payload::kAuto && protocol_.features().upload_requirements &&
+                            !known.content_md5 && TotalSize(*operation.body) >= kMinCrc32cBytes;
+  // The other uploads briefly await the reply to the first, or a whole burst would need both checksums.
+  if (wants_crc32c && crc32c_support_ == Crc32cSupport::kUnknown) {
+    const MutexLock lock(mu_);
+    const bool first = crc32c_reply_due_ == SteadyTime();
+    if (first) crc32c_reply_due_ = Clock::System().Steady() + std::chrono::seconds(1);
+    while (!first && Clock::System().Steady() < crc32c_reply_due_)
+      crc32c_replied_.WaitUntil(mu_, crc32c_reply_due_);
+  }
   Crc32cSupport support = crc32c_support_;
-  const bool tries_crc32c = options_.payload == Payload::kAuto && support != Crc32cSupport::kNone &&
-                            protocol_.features().upload_requirements && !known.content_md5 &&
-                            TotalSize(*operation.body) >= kMinCrc32cBytes;
+  const bool tries_crc32c = wants_crc32c && support != Crc32cSupport::kNone;
   if (tries_crc32c) {
     Operation checked = operation;
     checked.requirements = known;
     checked.send_crc32c = true;
     checked.sign_payload = support == Crc32cSupport::kUnknown;
     auto r = std::make_unique<Request>(protocol_, Lane::kUpload, checked);
+    const absl::Cleanup wake_others = [this, unknown = support == Crc32cSupport::kUnknown] {
+      if (!unknown) return;
+      const MutexLock lock(mu_);
+      crc32c_reply_due_ = Clock::System().Steady();
+      crc32c_replied_.NotifyAll();
+    };
     Execute(r.get());
     if (r->status.ok()) {
       if (!r->exchange.Header("x-amz-checksum-crc32c").empty()) {

@@ -196,6 +196,8 @@ class Client {
   CondVar reloaded_;
   enum class Crc32cSupport { kUnknown, kVerifies, kNone };
   std::atomic<Crc32cSupport> crc32c_support_ = Crc32cSupport::kUnknown;  // See Payload::kAuto.
+  SteadyTime crc32c_reply_due_ CURVEFS_GUARDED_BY(mu_){};  // 0 until the first upload with a CRC-32C.
+  CondVar crc32c_replied_;
   UploadRequirements upload_requirements_ CURVEFS_GUARDED_BY(mu_);  // Those of the last successful upload.
   std::mt19937_64 random_ CURVEFS_GUARDED_BY(mu_);
 };

@@ -10,6 +10,7 @@
 #include "common/config/values.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
+#include "tools/admin/cache_groups.h"
 #include "tools/admin/replicas.h"
 #include "tools/admin/topology.h"
 
@@ -20,7 +21,6 @@ constexpr int kVoters = 3;
 constexpr double kNearlyFull = 0.9;
 constexpr Duration kMaxClockSkew = std::chrono::seconds(2);
 constexpr int64_t kCertificateWarningSeconds = 30 * 86'400;
-constexpr uint64_t kMountSilenceMs = 6'000;  // A mount with a disk cache reports every two seconds.
 constexpr uint64_t kMaxPendingUploadBytes = 1ull << 30;  // More than this is worth a notice.
 constexpr uint64_t kFirstScrubOverdueMs = 3'600'000;
 
@@ -48,11 +48,6 @@ std::string FsName(const proto::FsInfo& fs) {
   return fmt::format("file system '{}'", fs.fs_name());
 }
 
-std::string MountName(const proto::Mountpoint& mount) {
-  return fmt::format("client {} at {}:{}", mount.client_id(), ToPrintable(mount.host()),
-                     ToPrintable(mount.mount_dir()));
-}
-
 // A server that has replied.
 struct ServerFacts {
   std::string name;
@@ -72,16 +67,6 @@ std::vector<ServerFacts> RepliedServers(const ClusterReport& report) {
                          probed.round_trip, false});
   }
   return servers;
-}
-
-template <typename F>
-void ForEachMountReport(const ClusterReport& report, F f) {
-  for (const proto::FsInfo& fs : report.file_systems.fs()) {
-    for (const proto::Mountpoint& mount : fs.mountpoints()) {
-      if (const auto entry = report.mounts.find(mount.session_id()); entry != report.mounts.end())
-        f(fs, mount, entry->second);
-    }
-  }
 }
 
 // The members of a copyset by their condition.
@@ -957,48 +942,6 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
     verdict.obstacles.push_back(std::move(obstacle));
   });
   return verdict;
-}
-
-std::vector<CacheGroupInfo> ListCacheGroups(const ClusterReport& report) {
-  using Key = std::pair<std::string, std::string>;  // The names of the file system and the group.
-  std::map<Key, CacheGroupInfo> groups;
-  std::map<std::pair<Key, std::string>, std::vector<std::string>>
-      complaints;  // By the address of the member.
-  ForEachMountReport(report, [&](const proto::FsInfo& fs, const proto::Mountpoint& mount, const auto& entry) {
-    const proto::CacheGroupReport& own = entry.report().cache_group();
-    const bool is_member = !entry.cache_group().empty();
-    const Key key{fs.fs_name(), ToPrintable(is_member ? entry.cache_group() : own.name())};
-    if (key.second.empty()) return;
-    CacheGroupInfo& group = groups.try_emplace(key, CacheGroupInfo{key.first, key.second}).first->second;
-    const bool silent = entry.silent_ms() > kMountSilenceMs;
-    ++group.clients;
-    group.hits += own.hits();
-    group.misses += own.misses();
-    if (is_member) {
-      group.members.push_back({ToPrintable(entry.cache_address()),
-                               ToPrintable(mount.host() + ":" + mount.mount_dir()), entry.cache_capacity(),
-                               own.cached_bytes(), own.served_bytes(),
-                               silent             ? "it has stopped reporting"
-                               : own.disk_fails() ? "its cache disk is full or fails"
-                                                  : "",
-                               own.damaged_objects()});
-    }
-    if (silent) return;
-    if (!own.error().empty())
-      group.error = fmt::format("{} cannot join it: {}", MountName(mount), ToPrintable(own.error()));
-    for (const auto& [address, reason] : own.avoided())
-      complaints[{key, address}].push_back(ToPrintable(reason));
-  });
-  std::vector<CacheGroupInfo> all;
-  for (auto& [key, group] : groups) {
-    for (CacheGroupInfo::Member& member : group.members) {
-      if (const auto& reasons = complaints[{key, member.address}]; !reasons.empty())
-        member.fault = fmt::format("{} of {} clients avoid it because {}", reasons.size(), group.clients,
-                                   reasons.front());
-    }
-    all.push_back(std::move(group));
-  }
-  return all;
 }
 
 }  // namespace curvefs::admin

@@ -59,21 +59,6 @@ using DirectoryNamer = std::function<std::string(uint32_t fs, uint64_t inode)>;
 // `report` must have been collected with verification. `name_directory` may be null.
 Health EvaluateHealth(const ClusterReport& report, const DirectoryNamer& name_directory = nullptr);
 
-// A cache group, as its clients report it. All text is printable.
-struct CacheGroupInfo {
-  struct Member {
-    std::string address, location;
-    uint64_t capacity_bytes = 0, cached_bytes = 0, served_bytes = 0;
-    std::string fault;  // Empty if it is healthy.
-    uint64_t damaged_objects = 0;
-  };
-  std::string fs, name;
-  std::vector<Member> members;
-  uint64_t clients = 0, hits = 0, misses = 0;  // These include the members.
-  std::string error;                           // Set if the MDS rejects one of the clients.
-};
-std::vector<CacheGroupInfo> ListCacheGroups(const ClusterReport& report);
-
 struct StopVerdict {
   std::vector<std::string> servers;    // The servers that the names refer to.
   std::vector<std::string> obstacles;  // Empty if all of them can be stopped together.

@@ -4,6 +4,7 @@
 
 #include "client/assembly/cluster_data.h"
 #include "common/base/format.h"
+#include "tools/admin/cache_groups.h"
 
 namespace curvefs::admin {
 namespace {

@@ -7,6 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/format.h"
+#include "common/base/printable.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/topology.h"
 
@@ -253,6 +254,11 @@ Result<ClusterReport> CollectClusterReport(Cluster& cluster, Verification verifi
   ProbeMetaservers(cluster, &report);
   if (verification != Verification::kNone) RETURN_IF_ERROR(VerifyReplicas(cluster, verification, &report));
   return report;
+}
+
+std::string MountName(const proto::Mountpoint& mount) {
+  return fmt::format("client {} at {}:{}", mount.client_id(), ToPrintable(mount.host()),
+                     ToPrintable(mount.mount_dir()));
 }
 
 }  // namespace curvefs::admin

@@ -65,6 +65,21 @@ struct ClusterReport {
   std::map<uint64_t, uint64_t> committed;
 };
 
+inline constexpr uint64_t kMountSilenceMs = 6'000;  // A mount with a disk cache reports every two seconds.
+
+std::string MountName(const proto::Mountpoint& mount);
+
+// Calls f(file system, mount, its entry in `report.mounts`) for each mount that has reported.
+template <typename F>
+void ForEachMountReport(const ClusterReport& report, F f) {
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    for (const proto::Mountpoint& mount : fs.mountpoints()) {
+      if (const auto entry = report.mounts.find(mount.session_id()); entry != report.mounts.end())
+        f(fs, mount, entry->second);
+    }
+  }
+}
+
 enum class Verification {
   kNone,      // Takes one sample, in which replicas may lag.
   kReplicas,  // Gives replicas two seconds to catch up, and scrubs those that have not been scrubbed yet.

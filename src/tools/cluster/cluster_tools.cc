@@ -163,7 +163,9 @@ Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& ac
 }
 
 Status ImportIntoCluster(const std::string& source, const ClusterAccess& access, const Original& original) {
-  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
+  ClusterAccess without_key = access;  // Only a mount gets the key, and there can be none yet.
+  without_key.secret = {};
+  ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, without_key, /*read_only=*/true));
   ASSIGN_OR_RETURN(const auto lock, RepairLock::Acquire(*cluster.state));
   const auto save = [&](const proto::RestoreProgress& progress) {
     proto::UpdateFsInfoRequest request;

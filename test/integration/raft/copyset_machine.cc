@@ -54,7 +54,7 @@ Result<uint64_t> ReadRegister(const meta::Reader& reader, uint64_t key) {
 
 // After some writes, takes a file system snapshot or deletes the old ones. The secret of a snapshot records
 // the write.
-Status UpdateSnapshots(meta::Txn& txn, uint64_t key, uint64_t value) {
+Status UpdateSnapshots(meta::Txn& txn, const meta::VersionIndex& index, uint64_t key, uint64_t value) {
   const PartitionId partition(0);
   const SnapshotId highest =
       meta::GetMarker(txn, partition, SnapshotId()).value_or(meta::SnapshotMarker()).highest;
@@ -64,7 +64,7 @@ Status UpdateSnapshots(meta::Txn& txn, uint64_t key, uint64_t value) {
     return meta::AddMarker(txn, partition, SnapshotId(highest.value + 1), fmt::format("{} {}", key, value));
   if (value % 8 != 3 || highest.value <= 3) return {};
   const auto cursor =
-      meta::PruneSnapshots(txn, partition, {SnapshotId(1)}, SnapshotId(highest.value - 2), "");
+      meta::PruneSnapshots(txn, index, partition, {SnapshotId(1)}, SnapshotId(highest.value - 2), {}, "");
   return StatusOnly(cursor);
 }
 
@@ -104,7 +104,7 @@ class CopysetMachine final : public Machine, public metaserver::Background {
     copyset_->Mutate(
         [&](meta::Txn& txn) -> Status {
           RETURN_IF_ERROR(WriteRegister(txn, key, value, padding));
-          return UpdateSnapshots(txn, key, value);
+          return UpdateSnapshots(txn, copyset_->state_machine().version_index(), key, value);
         },
         [done = std::move(done)](const Status& s) { done(s.ok() ? Result<raft::Index>(0) : Fail(s)); });
   }

@@ -72,7 +72,7 @@ class PartitionBackup {
     meta::Version previous;
     const auto write = [&](std::string_view key, std::string_view value) -> Status {
       auto version = meta::DecodeVersion(key, value);
-      if (!version) return {};
+      if (!version || meta::KindOfKey(version->key) == KeyKind::kSuperBlock) return {};
       // If the pages of two ranges alternate, a version lacks its predecessor, and is at worst written in
       // vain.
       const SnapshotId before = version->key == previous.key ? previous.snapshot : SnapshotId();
