@@ -36,7 +36,7 @@ def start_s3(*s3_options):
     server = subprocess.Popen([Path(options.curvefs).parent / "test/support/s3_test_server", "--secret-key",
                                os.environ["AWS_SECRET_ACCESS_KEY"], *map(str, s3_options)], stdout=subprocess.PIPE, text=True)
     cleanup.callback(server.kill)
-    return ["--s3-endpoint", server.stdout.readline().strip()]
+    return ["--s3-region", "test-region-1", "--s3-endpoint", server.stdout.readline().strip()]
 
 
 def mount(name, s3=()):

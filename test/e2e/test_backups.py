@@ -176,7 +176,7 @@ def test_drill_fails_the_status_until_the_objects_are_back(box, private_cluster,
     for key in removed:
         del backups.objects[key]
     fs.curvefs("backup", "schedule", fs.name, "--every", "1s")
-    private_cluster.wait_for_finding("backups", object=fs.name, cause="could not be restored: objects are missing")
+    private_cluster.wait_for_finding("backups", object=fs.name, cause="could not be restored: objects are missing or damaged")
     private_cluster.curvefs("status", code=1)
     backups.objects.update(removed)
     private_cluster.wait_until_healthy()
@@ -283,8 +283,9 @@ def test_replica_is_the_backup_of_a_volume(request, box, other_s3, kind):
         (mount / "tree/d2/large").unlink()
         expected = [describe_tree(mount / path) for path in ("tree", ".snapshots/before/tree")]
     replica = add_replica(fs, other_s3)
-    with fs.mount():
+    with fs.mount() as mount:
         wait_until(replica.list, "the replica has a backup", interval=0.2)
+        assert "20s" in box.curvefs("backup", "schedule", mount, "--every", "20s").stdout
     copy = replica.restore("--takeover")
     with copy.mount() as mount:
         assert [describe_tree(mount / path) for path in ("tree", ".snapshots/before/tree")] == expected
@@ -304,6 +305,9 @@ def test_promote_moves_the_file_system_to_its_replica(request, box, s3, kind):
     fill_tree(mount / "tree")
     box.curvefs("snapshot", "create", mount, "before")
     fs.curvefs("replica", "add", name, "s3://bucket/fs", *s3.options, code=ANY_FAILURE, says="own data store")
+    fs.curvefs("replica", "add", name, "s3://bucket/fs", *second.options)
+    fs.curvefs("replica", "add", name, "s3://bucket/fs", *s3.options, code=ANY_FAILURE, says="choose an empty prefix")
+    fs.curvefs("replica", "remove", name)
     replica = add_replica(fs, second)
     fs.curvefs("replica", "promote", name, code=ANY_FAILURE, says="mounted|in use")
     write_synced(mount / "tree/d0/large", os.urandom(MIB))
@@ -318,6 +322,53 @@ def test_promote_moves_the_file_system_to_its_replica(request, box, s3, kind):
     fs.fsck()
     fs.curvefs("replica", "status", name, code=ANY_FAILURE, says="has no replica")
     assert has_data(replica.restore().mount() / "new", b"x" * MIB)
+
+
+def test_site_that_has_taken_over_the_replica_retains_its_history_and_its_store(box, standalone, s3):
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options)
+    standalone.curvefs("backup", "schedule", mount, "--every", "1s")
+    write_synced(mount / "precious", b"p" * MIB)
+    first, replica = Backups(box, s3), add_replica(standalone, s3, "--keep", "30d")
+    mount.upgrade()
+    replica.wait_for("precious").umount()
+    earlier = replica.list()[-1]["id"]
+    (mount / "precious").rename(mount / "emptied")
+    write_synced(mount / "emptied", b"")
+    write_synced(mount / "last", b"")
+    for backups in first, replica:
+        backups.wait_for("last").umount()
+    mount.umount()
+
+    second = replica.restore("--takeover")
+    assert second.json("gc", second.dir, "--older-than", "0s", "--delete")["kept_for_backups"] > 0
+    assert has_data(replica.restore("--backup", earlier).mount() / "precious", b"p" * MIB)
+    second.curvefs("replica", "add", second.dir, *first.options, code=ANY_FAILURE, says="choose an empty prefix")
+
+    # This copy has the setting for the replica, and starts a later epoch than the second site.
+    third = first.restore("--takeover")
+    third.curvefs("takeover", third.dir)
+    before = replica.objects.keys()
+    with third.mount() as mount:
+        write_synced(mount / "new", b"x" * MIB)
+    third.curvefs("replica", "promote", third.dir, code=ANY_FAILURE, says="has made that its data store")
+    assert replica.objects.keys() == before
+    with second.mount() as mount:
+        write_synced(mount / "new", b"y" * MIB)
+        assert "30d" in second.curvefs("backup", "schedule", mount).stdout
+
+
+def test_truncated_object_in_the_replica_is_detected_and_copied_again(box, standalone, s3):
+    mount = standalone.mount("--data", "s3://bucket/fs", *s3.options)
+    write_synced(mount / "file", b"x" * MIB)
+    replica = add_replica(standalone, s3)
+    mount.upgrade()
+    replica.wait_for("file").umount()
+    mount.umount()
+    key = next(key for key in replica.objects.keys() if key.startswith("objects/0"))
+    replica.objects[key] = replica.objects[key][:1000]
+    box.curvefs("backup", "verify", *replica.options, code=ANY_FAILURE, says="missing or damaged")
+    standalone.curvefs("replica", "promote", standalone.dir)
+    assert has_data(standalone.mount() / "file", b"x" * MIB)
 
 
 @pytest.mark.long
@@ -339,6 +390,7 @@ def test_killed_restore_continues(box, cluster, standalone, s3):
         (mount / "later").touch()
         box.curvefs("backup", "create", mount)
     copy.assert_mount_fails(code=ANY_FAILURE, says="has not finished")
+    copy.curvefs(*restore, "--at", "0 seconds ago", code=ANY_FAILURE, says="continue with --backup")
     copy.curvefs(*restore)
     assert describe_tree(copy.mount().path) == expected
     copy.fsck()

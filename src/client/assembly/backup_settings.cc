@@ -68,8 +68,9 @@ ObjectsOptions WithReplicaKeys(ObjectsOptions options, const proto::BackupSettin
 Result<OpenedObjects> OpenReplicaStore(Disk& disk, const proto::BackupSettings& settings,
                                        const ObjectsOptions& options,
                                        std::shared_ptr<MetadataGeneration> metadata) {
-  return OpenDataStore(disk, ReplicaAsFs(settings), WithReplicaKeys(options, settings), /*read_only=*/false,
-                       std::move(metadata));
+  ObjectsOptions access = WithReplicaKeys(options, settings);
+  access.as_replica = true;
+  return OpenDataStore(disk, ReplicaAsFs(settings), access, /*read_only=*/false, std::move(metadata));
 }
 
 }  // namespace curvefs::fs

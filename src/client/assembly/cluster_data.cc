@@ -233,8 +233,8 @@ Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const O
     opened.store = store::MakeTimedDirectoryStore(disk, directory + kObjects, options.s3_timeout);
     opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
     if (metadata != nullptr && !read_only)
-      RETURN_IF_ERROR(GuardDirectoryStore(disk, directory, StoreUuidOf(fs), options.s3_timeout,
-                                          std::move(metadata), &opened));
+      RETURN_IF_ERROR(
+          GuardDirectoryStore(disk, directory, StoreUuidOf(fs), options, std::move(metadata), &opened));
     return opened;
   }
   if (fs.has_volume())

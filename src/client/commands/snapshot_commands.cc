@@ -105,7 +105,11 @@ Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& argument
 Result<ControlFields> SetSchedule(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
   SnapshotService& service = fs.maintainer().snapshots();
   BackupService& backups = fs.maintainer().backups();
-  if (arguments.contains("backup_interval_s")) RETURN_IF_ERROR(backups.CheckStoresBackups());
+  if (const Status s = backups.CheckStoresBackups(); !s.ok() && arguments.contains("backup_interval_s")) {
+    // The interval also applies to the replica.
+    ASSIGN_OR_RETURN(const BackupSite site, backups.Site({}));
+    if (!site.settings.has_replica()) return Fail(s);
+  }
   if (!arguments.empty()) {
     RETURN_IF_ERROR(service.UpdateSchedule([&](proto::SnapshotSchedule& s) {
       const auto count = [&](const char* name, uint32_t current) {
@@ -132,14 +136,14 @@ Result<ControlFields> SetSchedule(FileSystem& fs, const ControlFields& arguments
   const proto::BackupSettings settings = site ? site->settings : proto::BackupSettings();
   const Retention retention = RetentionOf(s, settings.incremental());
   const auto in_seconds = [](Duration time) { return static_cast<uint64_t>(time / std::chrono::seconds(1)); };
-  return ControlFields{
-      {"hourly", uint64_t{s.hourly()}},
-      {"daily", uint64_t{s.daily()}},
-      {"weekly", uint64_t{s.weekly()}},
-      {"backups", uint64_t{retention.count}},
-      {"backup_retention_s", retention.count != 0 ? 0 : in_seconds(retention.age)},
-      {"backup_interval_s", in_seconds(backups.Interval(BackupService::kDataStore, s, settings))},
-      {"incremental", settings.incremental()}};
+  const auto target = backups.CheckStoresBackups().ok() ? BackupService::kDataStore : BackupService::kReplica;
+  return ControlFields{{"hourly", uint64_t{s.hourly()}},
+                       {"daily", uint64_t{s.daily()}},
+                       {"weekly", uint64_t{s.weekly()}},
+                       {"backups", uint64_t{retention.count}},
+                       {"backup_retention_s", retention.count != 0 ? 0 : in_seconds(retention.age)},
+                       {"backup_interval_s", in_seconds(backups.Interval(target, s, settings))},
+                       {"incremental", settings.incremental()}};
 }
 
 Result<ControlFields> BackupCreate(FileSystem& fs, const ControlFields&, ControlProgress& progress) {

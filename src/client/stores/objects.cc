@@ -103,7 +103,7 @@ Status ProbeStore(cloud::Client& prober, const cloud::Location& location, const 
     if (claimed.code() == Code::kUnavailable)
       return {claimed.code(),
               fmt::format("the object store {} cannot be used: {}", location.ToString(), claimed.message())};
-    if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories});
+    if (claimed.ok()) *writable = ownership->Verify({owner.generation, owner.directories, owner.is_replica});
     if (writable->code() != Code::kNotOwner) RETURN_IF_ERROR(*writable);
   }
   // This precedes the probe, which must not write among the user's objects.
@@ -127,12 +127,13 @@ OwnerMarker S3Marker(std::shared_ptr<cloud::Client> client, const cloud::Locatio
   return {.read = [client, location, uuid = fs.uuid]() -> Result<OwnerRecord> {
             cloud::Owner owner;
             RETURN_IF_ERROR(cloud::CheckClaim(*client, location, uuid, &owner));
-            return OwnerRecord{owner.generation, std::move(owner.directories)};
+            return OwnerRecord{owner.generation, std::move(owner.directories), owner.is_replica};
           },
           .write =
               [client, location, uuid = fs.uuid, name = fs.name](const OwnerRecord& record) {
-                return cloud::WriteMarker(*client, location,
-                                          {uuid, name, record.generation, record.directories});
+                return cloud::WriteMarker(
+                    *client, location,
+                    {uuid, name, record.generation, record.directories, record.is_replica});
               },
           .cancel = [client] { client->GiveUp(); }};
 }
@@ -206,7 +207,7 @@ OwnerMarker DirectoryMarker(Disk& inner, const std::string& directory, const std
                                                  TimedCalls::Use::kRequired);
   return {.read = [timed, directory, uuid]() -> Result<OwnerRecord> {
             ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(*timed, directory, uuid));
-            OwnerRecord record;
+            OwnerRecord record{.is_replica = marker["replica"] == true};
             if (marker["generation"].is_number_unsigned())
               record.generation = marker["generation"].get<uint64_t>();
             for (const Json& id : marker["directories"]) {
@@ -218,6 +219,7 @@ OwnerMarker DirectoryMarker(Disk& inner, const std::string& directory, const std
             ASSIGN_OR_RETURN(Json marker, ReadMarkerFile(*timed, directory, uuid));
             marker["generation"] = record.generation;
             marker["directories"] = record.directories;
+            record.is_replica ? (void)(marker["replica"] = true) : (void)marker.erase("replica");
             return timed->Run(
                 [directory, marker](Disk& disk) { return WriteMarkerFile(disk, directory, marker); });
           }};
@@ -360,12 +362,13 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
 }
 
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
-                           Duration timeout, std::shared_ptr<MetadataGeneration> metadata,
+                           const ObjectsOptions& options, std::shared_ptr<MetadataGeneration> metadata,
                            OpenedObjects* opened) {
-  OwnerMarker marker = DirectoryMarker(disk, directory, uuid, timeout);
+  OwnerMarker marker = DirectoryMarker(disk, directory, uuid, options.s3_timeout);
   ASSIGN_OR_RETURN(const OwnerRecord record, marker.read());
-  opened->ownership = std::make_shared<StoreOwnership>(std::move(marker), std::move(metadata), directory,
-                                                       StoreOwnership::Options());
+  opened->ownership =
+      std::make_shared<StoreOwnership>(std::move(marker), std::move(metadata), directory,
+                                       StoreOwnership::Options{.of_replica = options.as_replica});
   opened->store = MakeOwnedStore(std::move(opened->store), opened->ownership);
   opened->writable = opened->ownership->Verify(record);
   return opened->writable.code() == Code::kNotOwner ? Status() : opened->writable;
@@ -400,7 +403,7 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
     if (!WriteMarkerFile(disk, objects, marker).ok()) return opened;
   }
   RETURN_IF_ERROR(
-      GuardDirectoryStore(disk, objects, description.uuid, options.s3_timeout, std::move(metadata), &opened));
+      GuardDirectoryStore(disk, objects, description.uuid, options, std::move(metadata), &opened));
   return opened;
 }
 
@@ -544,8 +547,9 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
                                        Clock::System()));
   opened.store = cloud::MakeS3Store(client, location);
   if (metadata != nullptr && use != ObjectsUse::kRead) {
-    opened.ownership = std::make_shared<StoreOwnership>(
-        S3Marker(client, location, description), std::move(metadata), url.data, StoreOwnership::Options());
+    opened.ownership =
+        std::make_shared<StoreOwnership>(S3Marker(client, location, description), std::move(metadata),
+                                         url.data, StoreOwnership::Options{.of_replica = options.as_replica});
     opened.store = MakeOwnedStore(std::move(opened.store), opened.ownership);
   }
   std::shared_ptr<std::atomic<bool>> may_delete;

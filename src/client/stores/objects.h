@@ -44,6 +44,7 @@ struct ObjectsOptions {
   std::string mount_point;
   // Accepts S3 credentials that cannot delete objects. See OpenedObjects::may_delete.
   bool deletion_optional = false;
+  bool as_replica = false;  // The store is the replica of the file system.
   // Opens the device of a volume. Tests replace it.
   std::function<Result<std::unique_ptr<store::BlockDevice>>(const std::string& url, bool writable)>
       open_device = store::OpenBlockDevice;
@@ -138,10 +139,9 @@ std::string QuoteForShell(const std::string& word);
 // Makes the path in a dir: or volume: URL absolute. Returns other URLs unchanged.
 std::string AbsoluteStoreUrl(const std::string& url);
 // Verifies and from now on enforces the ownership of `opened->store`, a directory store. `directory` contains
-// its curvefs.json. Returns kExists if that names a file system other than `uuid`. `timeout` limits each
-// access to that file.
+// its curvefs.json. Returns kExists if that names a file system other than `uuid`.
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
-                           Duration timeout, std::shared_ptr<MetadataGeneration> metadata,
+                           const ObjectsOptions& options, std::shared_ptr<MetadataGeneration> metadata,
                            OpenedObjects* opened);
 // Makes the unmounted standalone file system in `path` the owner of its store; see StoreOwnership::TakeOver.
 // Returns kInvalid if its objects are inside the directory, and kBusy if it is in use.

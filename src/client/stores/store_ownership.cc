@@ -79,13 +79,20 @@ StoreOwnership::~StoreOwnership() {
   marker_.cancel();
 }
 
+// Generations cannot decide this, because takeovers of two stores can start the same epoch.
+bool StoreOwnership::HasWrongRole(const OwnerRecord& record) const {
+  return options_.of_replica && record.generation != 0 && !record.is_replica;
+}
+
 // `record` must have been read before `state`. In the other order, another mount of the same metadata could
 // advance both generations in between, and the store would seem to be ahead.
 Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state) {
   const auto unlisted = static_cast<size_t>(std::ranges::count_if(
       state.copies, [&](const std::string& id) { return !ListsDirectory(record, id); }));
   std::string cause;
-  if (meta::StoreEpoch(state.generation) < meta::StoreEpoch(record.generation)) {
+  if (HasWrongRole(record)) {
+    cause = "a copy of its metadata has made that its data store";
+  } else if (meta::StoreEpoch(state.generation) < meta::StoreEpoch(record.generation)) {
     cause = "another copy of its metadata has taken the store over";
   } else if (state.generation < record.generation) {
     cause = "a newer copy of its metadata has used the store";
@@ -99,6 +106,7 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
     previous = std::exchange(verdict_, verdict);
     metadata_generation_ = state.generation;
     store_generation_ = record.generation;
+    marked_as_replica_ = record.is_replica;
     if (verdict == Verdict::kNotOwner) lease_end_ = {};
   }
   const std::string name = metadata_->name();
@@ -110,6 +118,9 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
     }
   }
   if (cause.empty()) return {};
+  if (options_.of_replica)
+    return {Code::kNotOwner, fmt::format("{} cannot use {} as its replica because {}; add another replica",
+                                         name, store_, cause)};
   return {
       Code::kNotOwner,
       fmt::format("{0} does not own the data store {1} because {2}, so it may only read. That is expected in "
@@ -136,8 +147,8 @@ Status StoreOwnership::Check(bool deleting) {
   {
     const MutexLock lock(mu_);
     const bool taken_over = meta::StoreEpoch(record.generation) > meta::StoreEpoch(metadata_generation_);
-    in_doubt =
-        verdict_ != Verdict::kOwner || taken_over || (deleting && record.generation > metadata_generation_);
+    in_doubt = verdict_ != Verdict::kOwner || taken_over || HasWrongRole(record) ||
+               (deleting && record.generation > metadata_generation_);
   }
   if (in_doubt) {
     ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/false));
@@ -181,8 +192,9 @@ Status StoreOwnership::Advance(std::optional<uint64_t> modified_at) {
   // Not every store has a compare-and-swap. Reading again narrows the window in which the write could undo
   // a takeover, and TakeOver covers the rest.
   ASSIGN_OR_RETURN(record, marker_.read());
-  if (record.generation >= state.generation) return {};
+  if (record.generation >= state.generation || HasWrongRole(record)) return {};
   record.generation = state.generation;
+  record.is_replica = options_.of_replica;
   for (const std::string& id : state.copies) {
     if (!ListsDirectory(record, id)) record.directories.insert(record.directories.begin(), id);
   }
@@ -205,8 +217,12 @@ void StoreOwnership::AdvanceOrRetryLater(std::optional<uint64_t> modified_at) {
 }
 
 void StoreOwnership::Start(bool advance_now) {
-  if (advance_now) AdvanceOrRetryLater(std::nullopt);
-  const MutexLock lock(mu_);
+  RelockableMutexLock lock(mu_);
+  if (advance_now || marked_as_replica_) {
+    lock.Unlock();
+    AdvanceOrRetryLater(std::nullopt);
+    lock.Lock();
+  }
   running_ = true;
   task_.Schedule();
 }

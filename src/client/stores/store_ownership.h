@@ -5,6 +5,7 @@
 //   - The store's marker records a higher generation than the metadata (meta/model/store_generation.h).
 //     Another copy has then used the store or taken it over.
 //   - Most of the metadata directories are copies (common/base/directory_id.h) that the marker does not list.
+//   - It is to be the replica, but the marker says that a copy of the metadata uses it as its data store.
 #pragma once
 
 #include <cstdint>
@@ -26,6 +27,7 @@ namespace curvefs::fs {
 struct OwnerRecord {
   uint64_t generation = 0;
   std::vector<std::string> directories;  // ids of copied metadata directories that belong to the owner
+  bool is_replica = false;               // the role in which the store was last used, if generation != 0
 };
 
 // Access to the marker. The functions block and are thread-safe.
@@ -61,6 +63,7 @@ class StoreOwnership {
   struct Options {
     Duration lease = std::chrono::seconds(2);  // how long one reading of the marker permits writes
     Duration advance_interval = std::chrono::seconds(30);
+    bool of_replica = false;
   };
 
   // `store` names the store in messages.
@@ -75,8 +78,8 @@ class StoreOwnership {
   uint64_t generation() const;
 
   // For a mount: starts a thread that advances the generation after the store was modified, so that older
-  // copies of the metadata become stale. With `advance_now` it is also advanced before the call returns; if
-  // that fails, the thread retries. Call it at most once.
+  // copies of the metadata become stale. With `advance_now`, or if the store has been a replica, it is also
+  // advanced before the call returns; if that fails, the thread retries. Call it at most once.
   void Start(bool advance_now);
   // Advances the generation one last time if that is due, and waits up to 2 s for it.
   void Finish();
@@ -89,6 +92,7 @@ class StoreOwnership {
   Status TakeOver();
 
  private:
+  bool HasWrongRole(const OwnerRecord& record) const;
   Status Check(bool deleting);
   Status Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state);
   Status Advance(std::optional<uint64_t> modified_at);
@@ -108,6 +112,7 @@ class StoreOwnership {
   // store_generation_ at the last modification of the store; none if it was advanced since.
   std::optional<uint64_t> modified_at_ CURVEFS_GUARDED_BY(mu_);
   SteadyTime lease_end_ CURVEFS_GUARDED_BY(mu_){};
+  bool marked_as_replica_ CURVEFS_GUARDED_BY(mu_) = false;  // as last observed
   bool renewing_ CURVEFS_GUARDED_BY(mu_) = false;
   bool stopping_ CURVEFS_GUARDED_BY(mu_) = false;
   bool running_ CURVEFS_GUARDED_BY(mu_) = false;

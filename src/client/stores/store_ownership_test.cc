@@ -147,5 +147,20 @@ TEST_F(StoreOwnershipTest, TakeOverStopsARunningFormerOwnerUntilItTakesBack) {
   EXPECT_EQ(Mount(copy), Code::kNotOwner);
 }
 
+TEST_F(StoreOwnershipTest, ReplicaThatWasTakenOverIsNoReplicaOfACopyInAnyEpoch) {
+  options_.of_replica = true;
+  ASSERT_EQ(Mount(production_), Code::kOk);
+  EXPECT_TRUE(Marker().is_replica);
+  const auto running = Open(production_);
+  ASSERT_TRUE(running->CheckDelete().ok());
+
+  options_.of_replica = false;
+  ASSERT_TRUE(Open(std::make_shared<FakeMetadata>())->TakeOver().ok());
+  options_.of_replica = true;
+  production_->generation = Marker().generation + 1;
+  EXPECT_EQ(running->CheckDelete().code(), Code::kNotOwner);
+  EXPECT_EQ(Mount(production_), Code::kNotOwner);
+}
+
 }  // namespace
 }  // namespace curvefs::fs

@@ -26,6 +26,7 @@ static std::atomic<const char*> address_of_moving_host;
 extern "C" int getaddrinfo(const char* host, const char* service, const addrinfo* hints, addrinfo** found) {
   const auto resolve = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
   const bool moving = host != nullptr && std::string_view(host) == "moving.test";
+  if (moving && address_of_moving_host.load() == nullptr) return EAI_NONAME;
   return resolve(moving ? address_of_moving_host.load() : host, service, hints, found);
 }
 
@@ -43,6 +44,17 @@ TEST_F(ClientTest, ResolvesTheEndpointAgainAfterAFailure) {
   const auto client = MakeClient(options);
   address_of_moving_host = "127.0.0.2";  // The server does not listen there.
   ASSERT_EQ(client->Put("k", One("data")).code(), Code::kUnavailable);
+  address_of_moving_host = "127.0.0.1";
+  EXPECT_EQ(client->Put("k", One("data")).ToString(), Status().ToString());
+}
+
+TEST_F(ClientTest, WorksAgainAfterTheEndpointCouldNotBeResolved) {
+  ClientOptions options = NoRetryOptions();
+  options.endpoint =
+      *Endpoint::Parse("http://moving.test" + server_.endpoint().substr(server_.endpoint().rfind(':')));
+  const auto client = MakeClient(options);
+  address_of_moving_host = nullptr;
+  for (int i = 0; i < 3; ++i) ASSERT_EQ(client->Put("k", One("data")).code(), Code::kUnavailable);
   address_of_moving_host = "127.0.0.1";
   EXPECT_EQ(client->Put("k", One("data")).ToString(), Status().ToString());
 }

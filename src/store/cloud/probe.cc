@@ -47,6 +47,7 @@ BufferList MarkerText(const Owner& owner) {
   Json j = {{"curvefs", kMarkerVersion}, {"uuid", owner.uuid}, {"name", owner.name}};
   if (owner.generation != 0) j["generation"] = owner.generation;
   if (!owner.directories.empty()) j["directories"] = owner.directories;
+  if (owner.is_replica) j["replica"] = true;
   return {BufferSlice::CopyOf(j.dump(2, ' ', false, Json::error_handler_t::replace) + "\n")};
 }
 
@@ -110,6 +111,7 @@ Result<Owner> ParseMarker(std::string_view text, const Location& location) {
                 fmt::format("{} was created by a newer version of CurveFS; upgrade", location.ToString()));
   if (j.contains("generation") && j["generation"].is_number_unsigned())
     owner.generation = j["generation"].get<uint64_t>();
+  owner.is_replica = j.contains("replica") && j["replica"] == true;
   for (const Json& id : j.value("directories", Json::array())) {
     if (id.is_string()) owner.directories.push_back(id.get<std::string>());
   }

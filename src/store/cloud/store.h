@@ -39,6 +39,7 @@ struct Owner {
   std::string uuid, name;
   uint64_t generation = 0;
   std::vector<std::string> directories;
+  bool is_replica = false;
 };
 // Parses the marker of the store at `location`. Returns kCorrupt or kUnsupportedVersion.
 Result<Owner> ParseMarker(std::string_view text, const Location& location);

@@ -592,9 +592,14 @@ void Transport::Driver::End(Running* r, CURLcode code, const char* why) {
   }
   std::erase(paused_, r);
   curl_multi_remove_handle(multi_, r->easy);
-  curl_easy_reset(r->easy);
+  // After some failures, libcurl 7.88 retains the handle's buffer, and then refuses CURLOPT_BUFFERSIZE.
+  if (code == CURLE_OK) {
+    curl_easy_reset(r->easy);
+    idle_.push_back(r->easy);
+  } else {
+    curl_easy_cleanup(r->easy);
+  }
   curl_slist_free_all(r->headers);
-  idle_.push_back(r->easy);
   --running_in_[static_cast<size_t>(e->lane)];
   --in_flight_;
   Batch* batch = r->batch;

@@ -1,6 +1,7 @@
 #include "tools/admin/replicas.h"
 
 #include <algorithm>
+#include <atomic>
 #include <filesystem>
 #include <random>
 
@@ -19,6 +20,32 @@ bool MayBeSameStore(const std::string& a, const std::string& b) {
   const size_t prefix = fs::kDirectoryData.size();
   return a == b || (a.starts_with(fs::kDirectoryData) && b.starts_with(fs::kDirectoryData) &&
                     std::filesystem::equivalent(a.substr(prefix), b.substr(prefix), error));
+}
+
+// Stands for metadata that are newer than any store, and notes the generation of the store.
+struct NewestMetadata final : fs::MetadataGeneration {
+  Result<State> Advance(uint64_t store_generation, uint32_t, bool) override {
+    seen = store_generation;
+    return State{.generation = UINT64_MAX};
+  }
+  Result<State> TakeOver(uint64_t) override { return Fail(Code::kNotSupported); }
+  std::string name() const override { return "the file system"; }
+  std::atomic<uint64_t> seen = 0;
+};
+
+// A store with the file system's marker may be its data store, or belong to a restored copy. Unless it is
+// empty, it must be marked as a replica, and the file system must already have one.
+Status CheckUsableAsReplica(proto::BackupSettings settings, const fs::ObjectsOptions& access, bool is_new) {
+  settings.clear_replica_keys();  // Those of the environment are about to replace them.
+  const auto metadata = std::make_shared<NewestMetadata>();
+  ASSIGN_OR_RETURN(const auto opened, fs::OpenReplicaStore(Disk::Posix(), settings, access, metadata));
+  bool empty = true;
+  if (is_new || metadata->seen == 0)
+    RETURN_IF_ERROR(opened.store->List(ObjectId(0), [&](const store::ObjectName&) { return empty = false; }));
+  if (empty && opened.writable.ok()) return {};
+  return {Code::kNotEmpty,
+          fmt::format("{} has been used by this file system or by a copy of it; choose an empty prefix",
+                      fs::ReplicaUrl(settings.replica()))};
 }
 
 // Calls `visit` with what the leader of each of the file system's copysets reports.
@@ -53,6 +80,7 @@ Status PrepareReplica(const ReplicaOptions& options, const std::string& data_sto
   if (store::IsVolumeUrl(options.store.data.value_or("")))
     return {Code::kInvalid, "a volume cannot be a replica; give s3://BUCKET/PREFIX or dir:PATH"};
   const std::string current = settings->has_replica() ? fs::ReplicaUrl(settings->replica()) : "";
+  const std::string previous_s3 = settings->replica().s3().SerializeAsString();
   proto::CreateFsRequest location;
   fs::ObjectsOptions store = options.store;
   if (const proto::S3Info& s3 = settings->replica().s3();
@@ -75,6 +103,8 @@ Status PrepareReplica(const ReplicaOptions& options, const std::string& data_sto
     return {Code::kInvalid,
             fmt::format("{} is the file system's own data store; choose another bucket or prefix", url)};
   RETURN_IF_ERROR(fs::ClaimDataStore(Disk::Posix(), target, access));
+  if (current.empty() || replica.s3().SerializeAsString() != previous_s3)
+    RETURN_IF_ERROR(CheckUsableAsReplica(*settings, access, /*is_new=*/current.empty()));
   if (current.empty()) {
     std::random_device random;
     replica.set_id(uint64_t{random()} << 32 | random() | 1);

@@ -193,8 +193,13 @@ Result<int> RunFsck(FsckArgs args) {
 }
 
 Json GcReportToJson(const tools::GcReport& r) {
-  Json json = {{"found", r.found},           {"bytes", r.bytes},   {"deleted", r.deleted},
-               {"kept_young", r.kept_young}, {"in_use", r.in_use}, {"waiting", r.waiting},
+  Json json = {{"found", r.found},
+               {"bytes", r.bytes},
+               {"deleted", r.deleted},
+               {"kept_young", r.kept_young},
+               {"kept_for_backups", r.kept_for_backups},
+               {"in_use", r.in_use},
+               {"waiting", r.waiting},
                {"objects", Json::array()}};
   for (const tools::GcObject& o : r.objects) {
     json["objects"].push_back(
@@ -219,6 +224,9 @@ void PrintGcReport(const tools::GcReport& r, const GcArgs& args) {
     Print("skipped {} younger than {}\n", CountOf(r.kept_young, "unreferenced object"),
           config::FormatExactDuration(args.options.older_than));
   }
+  if (r.kept_for_backups > 0)
+    Print("skipped {} that backups from before the restore may need until they expire\n",
+          CountOf(r.kept_for_backups, "unreferenced object"));
   Print("{} in use\n", CountOf(r.in_use, "object"));
   if (r.waiting > 0)
     Print("{} to be deleted by {} mount\n", CountOf(r.waiting, "freed object"),

@@ -327,8 +327,18 @@ Status RunRestore(RestoreArgs args) {
   if (args.at) {
     ASSIGN_OR_RETURN(options.at, config::ParsePastTime(*args.at, Clock::System().Wall()));
   }
-  if (options.id == 0) options.id = FindInterruptedRestore(args);
-  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, args.source.Open(std::move(options)));
+  const uint64_t interrupted = FindInterruptedRestore(args);
+  if (options.id == 0 && !args.at) options.id = interrupted;
+  ASSIGN_OR_RETURN(tools::OpenedBackup backup, args.source.Open(std::move(options)));
+  if (const uint64_t id = backup.verified.reader->manifest().id(); interrupted != 0 && id != interrupted)
+    return {
+        Code::kExists,
+        fmt::format("the destination has an interrupted restore of backup {0}, but the options select backup "
+                    "{1}; continue with --backup {0}, or delete it or choose another destination",
+                    interrupted, id)};
+  // Only the owner of the data store may write to the replica.
+  if (!args.takeover || (!args.dir.empty() && args.store.data->starts_with(fs::kDirectoryData)))
+    backup.settings.clear_replica();
   args.recovery_key = backup.keys.recovery;
   args.share_keys = backup.settings.shares_keys() && !args.keep_keys;
   const fs::BackupReader& reader = *backup.verified.reader;

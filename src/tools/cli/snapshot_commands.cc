@@ -247,12 +247,12 @@ Status RunBackupVerify(Connections& connections, const SnapshotArgs& args) {
   ASSIGN_OR_RETURN(const auto rows, ShowBackups(connections, args, request));
   if (rows.empty()) return {Code::kNotFound, "there is no such backup; see 'curvefs backup list'"};
   const auto bad = std::ranges::count_if(rows, [](const auto& row) { return row.contains("error"); });
-  return bad == 0
-             ? Status()
-             : Status(Code::kCorrupt,
-                      fmt::format(
-                          "{} cannot be restored; create a new one, or verify an earlier one with --backup",
-                          CountOf(static_cast<uint64_t>(bad), "backup")));
+  return bad == 0 ? Status()
+                  : Status(Code::kCorrupt,
+                           fmt::format("{} cannot be restored; verify an earlier one with --backup. If the "
+                                       "file system still exists, "
+                                       "run 'backup verify' and then 'backup create' on a mount of it",
+                                       CountOf(static_cast<uint64_t>(bad), "backup")));
 }
 
 // The client builds the copy under a temporary name, and the rename makes it appear at once.

@@ -136,6 +136,7 @@ class Checker {
     uint64_t freed = 0;
   };
   ObjectCounts CountObjects() const;
+  FsId fs() const { return fs_; }
   FsId object_fs() const { return object_fs_; }
   void AddFinding(Finding::Level level, std::string_view kind, std::string what);
 

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 #include <memory>
+#include <ranges>
 #include <span>
 #include <utility>
 
+#include "client/features/backup/backup.h"
 #include "common/base/format.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/fsck/fsck_checker.h"
@@ -22,9 +24,30 @@ Status WithAdvice(const Status& s) {
   return {s.code(), s.message() + "; if nothing has been written recently, give --older-than 0s"};
 }
 
-// Returns the unreferenced objects that are old enough. One that compaction has written must also have the
-// age `compacted_older_than`.
-Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clock,
+// No snapshot protects the objects of the backups that precede the one from which the file system was
+// restored. Returns when the last of those backups was written, by the store's clock, or nullopt if there is
+// none.
+Result<std::optional<Timestamp>> FindEndOfEarlierBackups(const kv::View& state, FsId fs,
+                                                         store::ObjectStore& objects) {
+  ASSIGN_OR_RETURN(const auto encoded, state.FindValue(meta::CatalogKey(fs)));
+  proto::SnapshotCatalog catalog;
+  if (!catalog.ParseFromString(encoded.value_or("")))
+    return Fail(Code::kCorrupt, "malformed snapshot catalog");
+  const auto backups = fs::BackupsIn(catalog, /*replica_id=*/0);
+  std::optional<Timestamp> end;
+  if (backups.empty() || !backups.front()->restored()) return end;
+  ASSIGN_OR_RETURN(const std::vector<fs::Archive> archives, fs::ListArchives(objects));
+  for (const fs::Archive& archive : archives | std::views::reverse) {
+    if (archive.id >= backups.front()->backup_id() || !archive.has_manifest()) continue;
+    ASSIGN_OR_RETURN(end, objects.WrittenAt(archive.objects.front()));
+    break;
+  }
+  return end;
+}
+
+// Returns the unreferenced objects that are old enough, and that no such backup can need. One that compaction
+// has written must also have the age `compacted_older_than`.
+Result<std::vector<GcObject>> OldEnough(const Checker& checker, const kv::View& state, const Clock& clock,
                                         store::ObjectStore& objects, const GcOptions& options,
                                         Duration compacted_older_than, GcReport* report) {
   const auto min_age = [&](const store::ObjectDetails& object) {
@@ -32,6 +55,7 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
   };
   const bool needs_ages =
       std::ranges::any_of(checker.leaked(), [&](const auto& o) { return min_age(o).count() > 0; });
+  ASSIGN_OR_RETURN(const auto backups_end, FindEndOfEarlierBackups(state, checker.fs(), objects));
   std::vector<GcObject> old;
   Timestamp now = clock.Wall();
   // A deletion must not depend on the local clock. Reading the store's clock needs a write, so a dry run does
@@ -45,13 +69,17 @@ Result<std::vector<GcObject>> OldEnough(const Checker& checker, const Clock& clo
   for (const auto& leaked : checker.leaked()) {
     if (options.progress) options.progress(++examined, checker.leaked().size());
     GcObject object{.name = leaked.name, .size = leaked.size.value_or(0)};
-    if (min_age(leaked).count() > 0) {
+    if (min_age(leaked).count() > 0 || backups_end) {
       Result<Timestamp> written =
           leaked.written.ns != 0 ? Result<Timestamp>(leaked.written) : objects.WrittenAt(leaked.name);
       if (!written && written.error().code() == Code::kNotFound) continue;
       if (!written) return Fail(WithAdvice(written.error()));
+      if (backups_end && written->ns <= backups_end->ns) {
+        ++report->kept_for_backups;
+        continue;
+      }
       object.age = Duration(now.ns - written->ns);
-      if (object.age < min_age(leaked)) {
+      if (min_age(leaked).count() > 0 && object.age < min_age(leaked)) {
         ++report->kept_young;
         continue;
       }
@@ -108,9 +136,11 @@ Result<GcReport> Gc(Disk& disk, const Clock& clock, const std::string& path, con
                     path));
   }
   GcReport report;
-  ASSIGN_OR_RETURN(const auto old, OldEnough(checker, clock, *objects, options, Duration(), &report));
+  ASSIGN_OR_RETURN(const auto old,
+                   OldEnough(checker, store->view(), clock, *objects, options, Duration(), &report));
   RETURN_IF_ERROR(ReportAndDelete(checker, old, *objects, options, &report));
-  if (options.remove && report.kept_young == 0) RETURN_IF_ERROR(dir->MarkCopy(false));
+  if (options.remove && report.kept_young + report.kept_for_backups == 0)
+    RETURN_IF_ERROR(dir->MarkCopy(false));
   RETURN_IF_ERROR(dir->MarkClean());
   return report;
 }
@@ -130,7 +160,7 @@ Result<GcReport> GcCluster(ClusterState& state, const Clock& clock, store::Objec
   GcReport report;
   // A maintenance service may be compacting even if the file system is not mounted.
   ASSIGN_OR_RETURN(std::vector<GcObject> old,
-                   OldEnough(checker, clock, objects, options, kMaxCommitDelay, &report));
+                   OldEnough(checker, *copy.store, clock, objects, options, kMaxCommitDelay, &report));
   std::erase_if(old, [&](const GcObject& object) { return object.name.fs != checker.object_fs(); });
   if (const auto counts = checker.CountObjects(); !old.empty() && counts.in_use > 0 && counts.found == 0) {
     return Fail(Code::kInvalid,

@@ -37,6 +37,7 @@ struct GcReport {
   std::vector<GcObject> objects;  // The first kMaxListed of those that were found.
   uint64_t found = 0, bytes = 0;  // The unreferenced objects that are old enough.
   uint64_t kept_young = 0;        // The unreferenced objects that are too young.
+  uint64_t kept_for_backups = 0;  // Those that a backup from before a restore may need.
   uint64_t deleted = 0;
   uint64_t in_use = 0;   // The objects that files reference.
   uint64_t waiting = 0;  // The freed objects, which a mount will delete.

@@ -81,9 +81,10 @@ Status UpdateReplicaStore(fs::BackupService& backups, client::SnapshotClient& cl
 }
 
 // The replica's backups are treated like those from before a restore, and the next backup is full.
-Status AdoptReplicaBackups(client::SnapshotClient& client, uint64_t replica_id) {
+Status AdoptReplicaBackups(client::SnapshotClient& client, const proto::ReplicaInfo& replica) {
   return client::UpdateCatalog(client, [&](proto::SnapshotCatalog& catalog) {
-    const auto complete = fs::BackupsIn(catalog, replica_id);
+    fs::RetainAtLeast(std::chrono::seconds(replica.retention_s()), catalog.mutable_schedule());
+    const auto complete = fs::BackupsIn(catalog, replica.id());
     const uint32_t newest = complete.empty() ? 0 : complete.back()->id();
     for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
       if (snapshot.kind() != proto::Snapshot::BACKUP) continue;
@@ -92,6 +93,7 @@ Status AdoptReplicaBackups(client::SnapshotClient& client, uint64_t replica_id) 
       snapshot.clear_chain();
       snapshot.clear_digest();
       snapshot.set_restored(true);
+      snapshot.clear_first_own_backup_id();
     }
     catalog.clear_status();
     return Status();
@@ -134,7 +136,7 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
                      fs::HasChangedSince(site, catalog, *fs::BackupsIn(catalog, site.replica_id()).back()));
     if (changed) RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
   }
-  return AdoptReplicaBackups(snapshots, fs.replica().id());
+  return AdoptReplicaBackups(snapshots, fs.replica());
 }
 
 }  // namespace
@@ -169,7 +171,7 @@ Status MoveToReplica(fs::FileSystem& file_system) {
   if (url.data != dir.description().url.data || url.s3_endpoint != dir.description().url.s3_endpoint) {
     RETURN_IF_ERROR(file_system.vfs().Shutdown());  // Stops the compaction.
     RETURN_IF_ERROR(UpdateReplicaStore(maintainer.backups(), snapshots));
-    RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, settings.replica().id()));
+    RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, settings.replica()));
   }
   RETURN_IF_ERROR(file_system.Shutdown());
   RETURN_IF_ERROR(dir.SetStoreUrl(url));

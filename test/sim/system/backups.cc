@@ -186,7 +186,7 @@ void CheckBackupsIn(System& system, const fs::ObjectsOptions& store) {
     os::Abort("the newest backup is missing");
   for (const fs::ListedBackup& listed : backups) {
     const bool newest = &listed == &backups.back();
-    if (!newest && os::Below(backups.size()) > 1) continue;
+    if (!newest && (system.lost_pending_uploads || os::Below(backups.size()) > 1)) continue;
     options.id = listed.id;
     const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
     if (const Status& missing = backup.verified.missing; !missing.ok() && !IsUnversioned(missing.message()))
@@ -222,7 +222,8 @@ void StartBackups(System& system) {
 
 void AwaitReplica(System& system) {
   system.replicated_at = os::Now();
-  Eventually("replicate all changes", 5min, [&] {
+  // An interrupted drill is repeated after ten minutes.
+  Eventually("replicate all changes", 15min, [&] {
     return system.mounts.front()->Call("examine the replica", [](fs::FileSystem& file_system) -> Status {
       ASSIGN_OR_RETURN(const auto catalog,
                        client::ReadCatalog(file_system.maintainer().snapshots().client()));

@@ -51,8 +51,8 @@ func NewController(cluster curvefs.Cluster, names []string, workDir, keyFile str
 	return c, removeOldMountPoints(workDir)
 }
 
-// Serve handles calls until ctx ends. The file systems stay mounted between calls, because scheduled backups and
-// snapshots need a mount of the whole file system.
+// Serve handles calls until ctx ends. The file systems stay mounted between calls, because a mount must follow the
+// schedules of backups and snapshots if the maintenance service cannot reach the data store, or runs version 0.1.0.
 func (c *Controller) Serve(ctx context.Context, listener net.Listener, identity Identity) error {
 	for _, f := range c.fileSystems {
 		defer f.close()

@@ -182,7 +182,11 @@ Status ReadPart(store::ObjectStore& store, const Archive& archive, const proto::
   const auto damaged = [&](std::string_view why) {
     return Status(Code::kCorrupt, fmt::format("part {} of {} {}", number, parts, why));
   };
-  const auto read = store.ReadWhole(WithIndex(archive.objects.front(), number), manifest.part_digest(index));
+  const store::ObjectName name = WithIndex(archive.objects.front(), number);
+  // A directory store can still read a deleted file that it has open.
+  if (!std::ranges::binary_search(archive.objects, name.block, {}, &store::ObjectName::block))
+    return damaged("is missing");
+  const auto read = store.ReadWhole(name, manifest.part_digest(index));
   if (!read && read.error().code() == Code::kNotFound) return damaged("is missing");
   if (!read)
     return read.error().code() == Code::kCorrupt ? damaged("is damaged: " + read.error().message())

@@ -127,7 +127,13 @@ std::set<uint64_t> SelectBackupsWithSnapshot(const BackupSite& site, const Snaps
       created[backup->backup_id()] = {backup->created_ns()};
     }
   }
-  return SelectRetained(created, retention, site.client.Now());
+  needed = SelectRetained(created, retention, site.client.Now());
+  // Thinning must not remove the entry that stands for all earlier backups.
+  if (const Snapshot& first = *complete.front();
+      first.restored() && created.contains(first.backup_id()) && retention.count == 0 &&
+      Duration(site.client.Now().ns - first.created_ns()) <= retention.age)
+    needed.insert(first.backup_id());
+  return needed;
 }
 
 // Leaves out the forged archives of those backups that have several, so that they cannot displace the real
@@ -165,11 +171,11 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
   std::set<uint64_t> retained = with_snapshot;
   // The catalog has neither the retained backups of a replica, nor those from before a restore.
   const bool restored = complete.front()->restored() && retained.contains(complete.front()->backup_id());
-  const uint64_t first_own = complete.size() > 1 ? complete[1]->backup_id() : UINT64_MAX;
+  const uint64_t first_own = complete.front()->first_own_backup_id();
   std::map<uint64_t, Timestamp> stored;
   for (const Archive& archive : archives) {
     if (archive.has_manifest()) stored[archive.id] = TimeOfBackup(archive.id);
-    if (restored && archive.id < first_own) retained.insert(archive.id);
+    if (restored && (first_own == 0 || archive.id < first_own)) retained.insert(archive.id);
   }
   if (site.replica_id() != 0)
     retained.merge(SelectRetained(stored, site.retention(catalog.schedule()), site.client.Now()));
@@ -317,6 +323,8 @@ Result<proto::BackupManifest> CreateBackup(
     if (entry == nullptr || (!now.empty() && now.back()->backup_id() > backup.backup_id()) ||
         (base != nullptr && FindBackup(current, *base) == nullptr))
       return {Code::kStale, "another backup was created at the same time, and has replaced this one"};
+    if (!now.empty() && now.front()->restored() && now.front()->first_own_backup_id() == 0)
+      FindBackup(current, *now.front())->set_first_own_backup_id(backup.backup_id());
     NoteArchive(*manifest, base, entry);
     entry->set_digest(DigestOf(settings, catalog, SnapshotId(backup.id())));
     proto::BackupStatus& status = MutableStatusIn(current, site.replica_id());

@@ -1,6 +1,7 @@
 #include "client/features/backup/backup_reader.h"
 
 #include <algorithm>
+#include <unordered_map>
 #include <unordered_set>
 
 #include "client/data/parallel_loop.h"
@@ -196,6 +197,7 @@ Status BackupReader::SelectSnapshots() {
     }
     record = retain ? std::next(record) : rest_.erase(record);
   }
+  RetainAtLeast(std::chrono::seconds(manifest().replica_retention_s()), catalog_.mutable_schedule());
   catalog_.set_last_id(own.value);
   proto::Snapshot& backup = *catalog_.add_snapshot();
   backup.set_id(own.value);
@@ -312,16 +314,28 @@ Status BackupReader::Scan(const BackupProgress& progress, const RecordSink& sink
 Result<MissingObjects> BackupReader::Verify(const BackupProgress& progress, const RecordSink& sink) {
   constexpr size_t kMaxExamples = 100'000;
   kv::ScratchMemory scratch;
-  std::pmr::unordered_set<uint64_t> stored(&scratch), reported(&scratch);
-  RETURN_IF_ERROR(store_.List(ObjectId(0), [&](const store::ObjectName& name) {
-    stored.insert(name.object_id.value);
-    return !store::IsBackupObject(name);
+  std::pmr::unordered_set<uint64_t> reported(&scratch);
+  std::pmr::unordered_map<uint64_t, uint64_t> sizes(&scratch);
+  Status failure;
+  RETURN_IF_ERROR(store_.ListDetails(ObjectId(0), [&](const store::ObjectDetails& object) {
+    if (store::IsBackupObject(object.name)) return false;
+    const Result<uint64_t> size = object.size ? *object.size : store_.Size(object.name);
+    if (size) sizes.emplace(object.name.object_id.value, *size);
+    if (!size && size.error() != Code::kNotFound && size.error() != Code::kCorrupt) failure = size.error();
+    return failure.ok() && (sizes.size() % 4096 != 0 || (failure = progress(0)).ok());
   }));
+  RETURN_IF_ERROR(failure);
+  const bool encoded = !image_.wrapped_key().empty() ||
+                       store::ParseCompression(image_.compression()) != store::Compression::kNone;
+  const auto is_stored = [&](const meta::ChunkRecord& extent) {
+    const auto found = sizes.find(extent.object_id.value);
+    return found != sizes.end() && (encoded || found->second == extent.object_size);
+  };
   MissingObjects missing;
   RETURN_IF_ERROR(Scan(progress, [&](std::string_view key, std::string_view value) {
     // A restore skips a malformed extent, and no file reads that of a loan.
     auto extent = meta::KindOfKey(key) != KeyKind::kLoan ? meta::ExtentInRecord(key, value) : std::nullopt;
-    if (extent && !stored.contains(extent->object_id.value)) {
+    if (extent && !is_stored(*extent)) {
       ++(meta::KindOfKey(key) == KeyKind::kVersion ? missing.snapshot_extents : missing.extents);
       if (missing.examples.size() < kMaxExamples && reported.insert(extent->object_id.value).second)
         missing.examples.push_back(*std::move(extent));

@@ -23,7 +23,7 @@ struct ListedBackup {
 // whose archives remain only for later deltas.
 Result<std::vector<ListedBackup>> ListBackups(store::ObjectStore& store);
 
-// The objects that a backup needs, and that are not in its store.
+// The objects that a backup needs, and that are not in its store or have the wrong size.
 struct MissingObjects {
   uint64_t extents = 0;                     // The extents of files that refer to them.
   uint64_t snapshot_extents = 0;            // Those that only snapshots have.

@@ -36,7 +36,8 @@ void BackupService::Cancel() {
 Status BackupService::CheckStoresBackups() const {
   if (!options_.on_volume) return {};
   return {Code::kNotSupported,
-          "a volume cannot store backups, because its objects have no names; use 'curvefs replica add'"};
+          "a volume cannot store backups, because its objects have no names; they go to its replica, so use "
+          "'curvefs replica add', and then the replica's URL with 'backup list' and 'backup verify'"};
 }
 
 Result<BackupSite> BackupService::SiteWith(const proto::SnapshotCatalog& catalog, bool* uploads_pending) {
@@ -176,7 +177,8 @@ Status BackupService::VerifyNewest(const BackupSite& site, uint64_t* backup_id) 
                                   missing.examples[0].object_inode};
   if (site.copier != nullptr) RETURN_IF_ERROR(site.copier->Copy(std::move(missing.examples)));
   return {Code::kNotFound,
-          fmt::format("objects are missing, such as {}; 'curvefs fsck' lists the files", example.ToString())};
+          fmt::format("objects are missing or damaged, such as {}; 'curvefs fsck' lists the files",
+                      example.ToString())};
 }
 
 // A first failure proves nothing: the backup may just have expired, and its objects may just have been

@@ -284,6 +284,25 @@ TEST_F(BackupTest, DetectsEveryMissingOrDamagedObjectOfAChain) {
   }
 }
 
+TEST_F(BackupTest, RetainsTheBackupsFromBeforeARestoreUntilTheyExpire) {
+  const uint64_t earlier = BackUpAfter(1min).id(), restored = BackUpAfter(1h).id();
+  ASSERT_TRUE(client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {
+                for (proto::Snapshot& backup : *catalog.mutable_snapshot()) {
+                  if (backup.backup_id() == earlier) backup.set_state(proto::Snapshot::DELETING);
+                  backup.set_restored(true);
+                  backup.clear_chain();
+                }
+                return Status();
+              }).ok());
+  for (Duration age = 20min; age < 26h; age += 20min) {
+    ChangeSomething();
+    BackUpAfter(20min);
+    const Ids listed = WithManifest(), own = WithSnapshot();
+    ASSERT_EQ(ListArchives(store_)->front().id == earlier, age <= 24h) << age / 1min;
+    for (const uint64_t id : listed) ASSERT_TRUE(id <= restored || std::ranges::count(own, id) == 1);
+  }
+}
+
 TEST_F(BackupTest, BecomesFullAfterAnArchiveIsLost) {
   BackUpAfter(1min);
   BackUpAfter(1min);

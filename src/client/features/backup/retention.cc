@@ -18,6 +18,14 @@ Retention RetentionOf(const proto::SnapshotSchedule& schedule, bool incremental)
   return {.count = schedule.backups()};
 }
 
+void RetainAtLeast(std::chrono::seconds age, proto::SnapshotSchedule* schedule) {
+  const Retention current = RetentionOf(*schedule, /*incremental=*/true);
+  if (age.count() == 0 || (current.count == 0 && current.age / std::chrono::seconds(1) >= age.count()))
+    return;
+  schedule->clear_backups();
+  schedule->set_backup_retention_s(static_cast<uint64_t>(age.count()));
+}
+
 std::set<uint64_t> SelectRetained(const std::map<uint64_t, Timestamp>& created, const Retention& retention,
                                   Timestamp now) {
   using std::chrono::days, std::chrono::hours;

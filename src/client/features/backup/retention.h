@@ -26,6 +26,10 @@ struct Retention {
 // Returns the retention of the backups in the data store. `incremental` is as in BackupSettings.
 Retention RetentionOf(const proto::SnapshotSchedule& schedule, bool incremental);
 
+// Extends the retention of incremental backups to `age`, unless that is 0. A replica that becomes the data
+// store thereby retains its backups for as long as before.
+void RetainAtLeast(std::chrono::seconds age, proto::SnapshotSchedule* schedule);
+
 // Returns the ids of the backups to retain, which include the newest. `created` has the time of each backup.
 std::set<uint64_t> SelectRetained(const std::map<uint64_t, Timestamp>& created, const Retention& retention,
                                   Timestamp now);

@@ -161,7 +161,7 @@ Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets,
   }
   if (const uint64_t extents = backup.missing_extents; extents > 0)
     backup.missing = {Code::kCorrupt,
-                      fmt::format("the objects of {} extents are missing{}", extents, example)};
+                      fmt::format("the objects of {} extents are missing or damaged{}", extents, example)};
   return backup;
 }
 

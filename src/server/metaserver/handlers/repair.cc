@@ -64,7 +64,9 @@ Status WriteOne(meta::Txn& txn, kv::RecordType type, std::string_view key, std::
     RETURN_IF_ERROR(meta::CheckNoPlaintext(txn.fs(), record));
     txn.Set(key, std::string(value));
   } else if (parsed.kind == meta::KeyKind::kOrphan) {
-    txn.PutOrphan(parsed.inode);
+    // A restore repeats this write after an interruption, during which the leader may have purged the inode.
+    ASSIGN_OR_RETURN(const auto inode, txn.view().FindValue(meta::InodeKey(parsed.fs, parsed.inode)));
+    if (inode) txn.PutOrphan(parsed.inode);
   } else if (parsed.kind == meta::KeyKind::kFree) {
     ASSIGN_OR_RETURN(const meta::ObjectRef object, meta::DecodeFreeObject(parsed.object_id, value));
     txn.PutFreed(object);

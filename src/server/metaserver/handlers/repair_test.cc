@@ -86,6 +86,15 @@ TEST_F(RepairLockTest, UsageIsRecountedAfterRepair) {
   EXPECT_EQ(UsageBelow(1).files, 2u);
 }
 
+TEST_F(RepairLockTest, WritesNoOrphanRecordForAPurgedInode) {
+  ASSERT_EQ(Lock(holder), Code::kOk);
+  const std::string key = meta::OrphanKey(kFs, InodeId(77));
+  kv::WriteBatch batch;
+  batch.Set(key, "1");
+  EXPECT_EQ(Write(holder, batch), Code::kOk);
+  EXPECT_EQ(copyset->store().FindValue(key).value(), std::nullopt);
+}
+
 TEST_F(RepairLockTest, SurvivesFailover) {
   ASSERT_EQ(Lock(holder), Code::kOk);
   ASSERT_NO_FATAL_FAILURE(Start());
