@@ -324,6 +324,53 @@ def test_promote_moves_the_file_system_to_its_replica(request, box, s3, kind):
     assert has_data(replica.restore().mount() / "new", b"x" * MIB)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["standalone", "cluster"])
+def test_promote_retains_the_data_of_the_earlier_backups_in_the_replica(request, box, s3, kind):
+    if kind == "cluster":
+        fs = create_s3_fs(box, request.getfixturevalue("cluster"), s3)
+        name, mount = fs.name, fs.mount()
+    else:
+        fs = Standalone(box)
+        name, mount = fs.dir, fs.mount("--data", "s3://bucket/fs", *s3.options)
+        box.curvefs("backup", "schedule", mount, "--every", "1s")
+    replica = add_replica(fs, s3)
+    mount.upgrade()
+    write_synced(mount / "precious", b"p" * MIB)
+    replica.wait_for("precious").umount()
+    earlier = replica.list()[-1]["id"]
+    box.curvefs("backup", "create", mount)
+    (mount / "precious").unlink()
+    for marker in "first", "second":
+        write_synced(mount / marker, b"")
+        replica.wait_for(marker).umount()
+    mount.umount()
+    fs.curvefs("replica", "promote", name)
+    with fs.mount() as mount:
+        for marker in "third", "fourth":
+            write_synced(mount / marker, b"x" * MIB)
+            replica.wait_for(marker).umount()
+    assert fs.json("gc", *fs.target, "--older-than", "0s", "--delete", *["--idle"] * (kind == "cluster"))["kept_for_backups"] > 0
+    assert has_data(replica.restore("--backup", earlier).mount() / "precious", b"p" * MIB)
+    fs.fsck()
+
+
+@pytest.mark.long
+def test_promote_of_a_read_only_copy_leaves_the_original_alone(box, cluster, s3):
+    original, copy = create_s3_fs(box, cluster, s3), cluster.fs(box, "moved-copy")
+    with original.mount() as mount:
+        write_synced(mount / "file", b"x" * MIB)
+        box.curvefs("backup", "create", mount)
+    copy.curvefs("restore", "--from", "s3://bucket/fs", *s3.options, copy.name)
+    add_replica(copy, s3)
+    copy.curvefs("replica", "promote", copy.name)
+    for fs in original, copy:
+        with fs.mount() as mount:
+            assert has_data(mount / "file", b"x" * MIB)
+            write_synced(mount / "new", b"y" * MIB)
+        fs.fsck()
+
+
 def test_site_that_has_taken_over_the_replica_retains_its_history_and_its_store(box, standalone, s3):
     mount = standalone.mount("--data", "s3://bucket/fs", *s3.options)
     standalone.curvefs("backup", "schedule", mount, "--every", "1s")

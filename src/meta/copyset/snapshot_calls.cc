@@ -68,7 +68,7 @@ Status ReadSnapshot(const meta::Reader& applied, const meta::VersionIndex& index
                                    : meta::KindPrefix(applied.fs().fs, partition, kind);
     if (!range.begin().starts_with(all) || range.end() <= range.begin() || range.end() > kv::PrefixEnd(all) ||
         (!snapshot && !pinned && kind != kCatalog && kind != kMarker && kind != kRetained &&
-         kind != kVersion && kind != kSuperBlock && kind != kSource))
+         kind != kVersion && kind != kSuperBlock && kind != kSource && kind != kFree))
       return {Code::kInvalid, "the key range is not part of a snapshot of this partition"};
     auto* part = out->add_part();
     part->set_until(range.end());

@@ -11,6 +11,7 @@
 #include "common/base/format.h"
 #include "common/net/token.h"
 #include "meta/model/store_generation.h"
+#include "store/forwarding_store.h"
 #include "tools/admin/replicas.h"
 #include "tools/maintenance/fs_maintainer.h"
 
@@ -80,11 +81,15 @@ Status UpdateReplicaStore(fs::BackupService& backups, client::SnapshotClient& cl
   }
 }
 
-// The replica's backups are treated like those from before a restore, and the next backup is full.
+// Gives the file system the snapshots that a restore from the replica would have. The next backup is full.
 Status AdoptReplicaBackups(client::SnapshotClient& client, const proto::ReplicaInfo& replica) {
-  return client::UpdateCatalog(client, [&](proto::SnapshotCatalog& catalog) {
+  RETURN_IF_ERROR(client::UpdateCatalog(client, [&](proto::SnapshotCatalog& catalog) {
     fs::RetainAtLeast(std::chrono::seconds(replica.retention_s()), catalog.mutable_schedule());
-    const auto complete = fs::BackupsIn(catalog, replica.id());
+    auto complete = fs::BackupsIn(catalog, replica.id());
+    if (complete.empty()) {  // An interrupted move may have adopted them.
+      complete = fs::BackupsIn(catalog, /*replica_id=*/0);
+      std::erase_if(complete, [](const proto::Snapshot* backup) { return !backup->restored(); });
+    }
     const uint32_t newest = complete.empty() ? 0 : complete.back()->id();
     for (proto::Snapshot& snapshot : *catalog.mutable_snapshot()) {
       if (snapshot.kind() != proto::Snapshot::BACKUP) continue;
@@ -97,7 +102,38 @@ Status AdoptReplicaBackups(client::SnapshotClient& client, const proto::ReplicaI
     }
     catalog.clear_status();
     return Status();
-  });
+  }));
+  // This also releases the hidden snapshots that only the deleted backups contained.
+  RETURN_IF_ERROR(
+      client::MarkDeleted(client, [](const auto& s) { return s.kind() == proto::Snapshot::TEMPORARY; }));
+  return client::PurgeSnapshots(client);
+}
+
+// The replica's earlier backups may need any object that has been freed by now. Its deletion must therefore
+// not reach the new store. All objects that are freed later are in the adopted snapshot, or are newer.
+Status CheckNoFreedObjects(client::SnapshotClient& client) {
+  ASSIGN_OR_RETURN(const std::vector<PartitionId> partitions, client.ListPartitions());
+  for (const PartitionId partition : partitions) {
+    RETURN_IF_ERROR(client::ForEachRecord(
+        client, SnapshotId(), partition, meta::KeyKind::kFree,
+        [](auto, auto) { return Status(Code::kBusy, "deleted files have not been released yet"); }));
+  }
+  return {};
+}
+
+Status ForgetFreedObjects(client::ClusterMeta& meta, client::SnapshotClient& snapshots) {
+  struct NoDeletion final : store::ForwardingStore {
+    NoDeletion() : ForwardingStore(nullptr) {}
+    Status DeleteMany(std::span<const store::ObjectName>) override { return {}; }
+  } store;
+  client::FreedObjects freed(meta, store, /*rounds=*/nullptr);
+  // A client that has died can hold the job for 30 seconds.
+  for (int pauses = 0;; ++pauses, SleepFor(std::chrono::seconds(1))) {
+    for (size_t count = 1; count > 0;) {
+      ASSIGN_OR_RETURN(count, freed.DeleteSome());
+    }
+    if (const Status s = CheckNoFreedObjects(snapshots); s.code() != Code::kBusy || pauses == 40) return s;
+  }
 }
 
 // Sets `may_cancel` to false once the previous store may have become read-only.
@@ -121,13 +157,20 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
     ASSIGN_OR_RETURN(const fs::OpenedObjects replica, backup_options.open_replica(settings.stored));
     RETURN_IF_ERROR(replica.writable);
   } else {
+    ASSIGN_OR_RETURN(auto generation, OpenGeneration(cluster, fs, access.token));
     ASSIGN_OR_RETURN(const fs::OpenedObjects old,
-                     fs::OpenDataStore(Disk::Posix(), fs, access.store, /*read_only=*/false,
-                                       std::make_shared<NoSuccessor>()));
+                     fs::OpenDataStore(Disk::Posix(), fs, access.store,
+                                       /*read_only=*/false, std::move(generation)));
     fs::BackupService backups(snapshots, *old.store, backup_options);
     RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
     *may_cancel = false;
-    RETURN_IF_ERROR(old.ownership->TakeOver());
+    // Otherwise the store belongs to another copy of the metadata, or an interrupted move has fenced it.
+    if (old.writable.ok()) {
+      ASSIGN_OR_RETURN(const fs::OpenedObjects fenced,
+                       fs::OpenDataStore(Disk::Posix(), fs, access.store, /*read_only=*/false,
+                                         std::make_shared<NoSuccessor>()));
+      RETURN_IF_ERROR(fenced.ownership->TakeOver());
+    }
     // A mount that has lost contact with the MDS may have written until now.
     ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(snapshots));
     ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
@@ -136,7 +179,9 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
                      fs::HasChangedSince(site, catalog, *fs::BackupsIn(catalog, site.replica_id()).back()));
     if (changed) RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
   }
-  return AdoptReplicaBackups(snapshots, fs.replica());
+  *may_cancel = false;
+  RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, fs.replica()));
+  return ForgetFreedObjects(*meta, snapshots);
 }
 
 }  // namespace
@@ -168,12 +213,16 @@ Status MoveToReplica(fs::FileSystem& file_system) {
   fs::Maintainer& maintainer = file_system.maintainer();
   client::SnapshotClient& snapshots = maintainer.snapshots().client();
   // The store has changed already if only the last step was interrupted.
-  if (url.data != dir.description().url.data || url.s3_endpoint != dir.description().url.s3_endpoint) {
+  const bool moves =
+      url.data != dir.description().url.data || url.s3_endpoint != dir.description().url.s3_endpoint;
+  if (moves) {
     RETURN_IF_ERROR(file_system.vfs().Shutdown());  // Stops the compaction.
     RETURN_IF_ERROR(UpdateReplicaStore(maintainer.backups(), snapshots));
     RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, settings.replica()));
   }
-  RETURN_IF_ERROR(file_system.Shutdown());
+  RETURN_IF_ERROR(file_system.Shutdown());  // Deletes the freed objects from the previous store.
+  RETURN_IF_ERROR(moves ? CheckNoFreedObjects(snapshots) : Status());
+  RETURN_IF_ERROR(dir.MarkCopy(true));
   RETURN_IF_ERROR(dir.SetStoreUrl(url));
   settings.clear_replica();
   settings.clear_replica_keys();

@@ -186,11 +186,13 @@ void CheckBackupsIn(System& system, const fs::ObjectsOptions& store) {
     os::Abort("the newest backup is missing");
   for (const fs::ListedBackup& listed : backups) {
     const bool newest = &listed == &backups.back();
-    if (!newest && (system.lost_pending_uploads || os::Below(backups.size()) > 1)) continue;
+    if (!newest && os::Below(backups.size()) > 1) continue;
     options.id = listed.id;
     const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
-    if (const Status& missing = backup.verified.missing; !missing.ok() && !IsUnversioned(missing.message()))
+    if (const Status& missing = backup.verified.missing; !missing.ok() && !IsUnversioned(missing.message())) {
+      if (System::lost_pending_uploads && !(is_replica && newest)) continue;
       os::Abort("a backup lacks data: " + missing.message());
+    }
     const System::Interval taken = is_replica && newest ? System::Interval{system.replicated_at, os::Now()}
                                                         : TimeOf(system, *listed.manifest);
     CheckCopy(system, backup, store, taken, /*takes_over=*/newest);

@@ -113,7 +113,7 @@ void LoseWritebackCache(System& system) {
   if (os::Chance(0.8))
     (void)mount.Command("compact", {{"inode", Must(mount.InodeNumber("archive"), "find the archive")}});
   os::Sleep(os::Between(1s, 30s));
-  system.lost_pending_uploads = true;
+  System::lost_pending_uploads = true;
   mount.before_start = [&] { AbandonCaches(system.deployment, mount); };
   mount.FailPower(1s);
   DataStore::Get().full = false;

@@ -123,6 +123,8 @@ bool MayHaveLeaked(const System& system) {
 void CheckFindings(const tools::FsckReport& report) {
   for (const tools::Finding& finding : report.findings) {
     if (finding.level == tools::Finding::Level::kUnchecked && !scenario().is_calm()) continue;
+    if (System::lost_pending_uploads && finding.what.ends_with("of a snapshot or backup is missing"))
+      continue;
     if (finding.kind == "missing-import" && IsUnversioned(finding.what)) {
       os::Count("reached: fsck finds a changed imported object");
     } else if (finding.level != tools::Finding::Level::kNote) {

@@ -32,8 +32,8 @@ struct System {
   std::map<uint64_t, Interval> backups;       // When each backup of the administrator was taken, by id.
   std::map<std::string, Interval> snapshots;  // Likewise, by name.
   bool has_replica = false;
-  bool lost_pending_uploads = false;  // Earlier backups may then lack data.
-  os::Time replicated_at{};           // The replica has everything that was durable at this time.
+  static inline bool lost_pending_uploads = false;  // The backups of that time then lack data.
+  os::Time replicated_at{};  // The replica has everything that was durable at this time.
 };
 
 // Injects faults until the system is stopping. Each fault is temporary.

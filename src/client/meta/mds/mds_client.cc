@@ -85,7 +85,7 @@ struct MdsClient::Impl {
                                  const std::string& bytes, Duration limit) {
     auto reply = transport.Call(address, method, bytes, limit);
     if (reply || reply.error().code() != Code::kNotSupported) return reply;
-    return Fail(Code::kInvalid, "the server at this address is not an MDS");
+    return Fail(Code::kNotSupported, "the server at this address is not an MDS");
   }
 
   bool Pause(Duration time) {  // Returns false if the client was stopped.
@@ -176,16 +176,20 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
   size_t tried = 0, hints = 0;  // Since the last pause.
   for (;;) {
     size_t at, count;
+    bool was_leader;
     net::Address address;
     {
       const MutexLock lock(in.mu);
       at = in.guess;
       count = in.servers.size();
+      was_leader = in.known;
       address = in.servers[at].address;
     }
     const Duration left = options_.timeout - (Clock::System().Steady() - begin);
     auto answer =
         in.CallServer(address, path, bytes, std::min(options_.attempt_limit, std::max(left, kShortMdsPause)));
+    if (was_leader && !answer && answer.error().code() == Code::kNotSupported)
+      return Fail(Code::kNotSupported, "the MDS runs an earlier version that lacks this feature; upgrade it");
     size_t next = (at + 1) % count;
     Status last_error;
     if (!answer) {

@@ -130,6 +130,15 @@ TEST(MdsClientTest, ReturnsOperationError) {
   EXPECT_NE(made.error().message().find("no metaserver"), std::string::npos) << made.error().message();
 }
 
+TEST(MdsClientTest, ReportsThatTheLeaderLacksAMethod) {
+  InMemoryMds mds;
+  auto client = Connect(mds.addresses(), 60s, 200ms);
+  ASSERT_TRUE(ListAll(*client));
+  const auto reply =
+      client->Call<proto::ListFsInfoResponse>("MdsService/OfALaterVersion", proto::ListFsInfoRequest());
+  EXPECT_EQ(StatusOnly(reply).code(), Code::kNotSupported);
+}
+
 MdsSessionOptions At(const InMemoryMds& mds, const std::string& client) {
   return {.mds = mds.addresses(), .fs = "fs", .host = "here", .mount_dir = "/mnt", .client = client};
 }
