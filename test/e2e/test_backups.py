@@ -314,6 +314,8 @@ def test_promote_moves_the_file_system_to_its_replica(request, box, s3, kind):
     expected = [describe_tree(mount / path) for path in ("tree", ".snapshots/before/tree")]
     mount.umount()
     fs.curvefs("replica", "promote", name)
+    if kind == "standalone":
+        assert "replica" not in json.loads(replica.objects["curvefs.json"])
     system.send_signal(s3.pid, signal.SIGKILL)
     with fs.mount() as mount:
         assert [describe_tree(mount / path) for path in ("tree", ".snapshots/before/tree")] == expected
@@ -402,6 +404,29 @@ def test_site_that_has_taken_over_the_replica_retains_its_history_and_its_store(
     with second.mount() as mount:
         write_synced(mount / "new", b"y" * MIB)
         assert "30d" in second.curvefs("backup", "schedule", mount).stdout
+
+
+@pytest.mark.long
+def test_status_of_a_standalone_mount_reports_a_failing_replica(box, standalone):
+    mount = standalone.mount()
+    box.curvefs("backup", "schedule", mount, "--every", "1s")
+    standalone.curvefs("replica", "add", standalone.dir, f"dir:{box / 'replica'}")
+    (box / "replica").rename(box / "away")
+    write_synced(mount / "file", b"x" * MIB)
+    wait_until(lambda: "to the replica failed" in box.curvefs("status", mount, code=None).stdout, "it is reported")
+    box.curvefs("status", mount, code=1)
+    (box / "away").rename(box / "replica")
+    wait_until(lambda: box.curvefs("status", mount, code=None).code == 0, "the replica works again")
+
+
+@pytest.mark.long
+def test_promote_works_after_a_new_recovery_key(box, cluster, s3):
+    fs = cluster.fs(box, "rekeyed")
+    fs.curvefs("fs", "create", fs.name, "--data", "s3://bucket/fs", *s3.options, "--require-token")
+    add_replica(fs, s3)
+    wait_for_replica(fs)
+    fs.curvefs("fs", "recovery-key", "replace", fs.name, "--yes")
+    fs.curvefs("replica", "promote", fs.name)
 
 
 def test_truncated_object_in_the_replica_is_detected_and_copied_again(box, standalone, s3):

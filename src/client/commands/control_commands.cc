@@ -238,7 +238,8 @@ Result<ControlFields> ReportLosses(FileSystem& fs, const ControlFields&, Control
   for (const auto& [path, cause, reported] : fs.vfs().admin().ListLosses(/*find_paths=*/true)) {
     RETURN_IF_ERROR(progress.Report({{"path", path}, {"cause", cause}, {"reported", reported}}));
   }
-  return ControlFields{{"cache_problem", fs.cache() != nullptr ? fs.cache()->stats().disk_problem : ""}};
+  return ControlFields{{"cache_problem", fs.cache() != nullptr ? fs.cache()->stats().disk_problem : ""},
+                       {"backup_problem", fs.maintainer().backup_problem()}};
 }
 
 Result<ControlFields> WarmupCommand(FileSystem& fs, const ControlFields& arguments,

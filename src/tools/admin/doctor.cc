@@ -302,6 +302,12 @@ Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point) {
     checks.back().evidence = "a cache disk is out of use";
     checks.back().Add(Severity::kWarning, "the disk cache", problem, "repair the disk, or mount without it");
   }
+  if (const auto problem = fs::FieldOr<std::string>(reply, "backup_problem", ""); !problem.empty()) {
+    checks.push_back({"backups"});
+    checks.back().evidence = "the backups of a standalone file system are failing";
+    checks.back().Add(Severity::kWarning, mount_point, problem,
+                      "repair the store; the mount retries by itself");
+  }
   return checks;
 }
 

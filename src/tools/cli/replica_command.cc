@@ -200,7 +200,7 @@ Status RunReplicaPromote(ReplicatedFs& target, ReplicaArgs& args) {
                        fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                       std::getenv(fs::kPassphraseVariable)));
       ASSIGN_OR_RETURN(const auto opened, fs::FileSystem::Open(target.dir, std::move(options)));
-      RETURN_IF_ERROR(maintenance::MoveToReplica(*opened));
+      RETURN_IF_ERROR(maintenance::MoveToReplica(*opened, args.replica.store.s3_ca));
     }
   }
   const std::string url = fs::ReplicaUrl(target.settings.replica());

@@ -169,7 +169,8 @@ void AddStatusCommand(Command& parent) {
       parent.AddCommand("status", "Check the health of a cluster, or list what a mount has lost");
   command.SetDescription(
       "Runs named checks, and shows the cause and the next step for each problem. With MNT, lists the "
-      "files and directories of that mount that have lost unsynced changes.\n\n"
+      "files and directories of that mount that have lost unsynced changes, and reports failing backups of a "
+      "standalone file system.\n\n"
       "Exit codes: 0 healthy; 1 degraded (the cluster works, but needs attention); 4 broken (requests fail, "
       "or replicas "
       "differ); 8 no MDS is reachable; 16 usage error.");

@@ -200,7 +200,7 @@ Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const 
           s.message() + "; repeat the command, because the file system cannot be mounted until then"};
 }
 
-Status MoveToReplica(fs::FileSystem& file_system) {
+Status MoveToReplica(fs::FileSystem& file_system, const std::optional<std::string>& s3_ca) {
   fs::FsDir& dir = *file_system.dir();
   ASSIGN_OR_RETURN(proto::BackupSettings settings, fs::ReadBackupSettings(Disk::Posix(), dir.path()));
   if (!settings.has_replica())
@@ -209,7 +209,7 @@ Status MoveToReplica(fs::FileSystem& file_system) {
     return {Code::kNotSupported,
             "a standalone file system can move only to a bucket, and not from a volume; restore it from its "
             "replica"};
-  ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), {}));
+  ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), {.s3_ca = s3_ca}));
   fs::Maintainer& maintainer = file_system.maintainer();
   client::SnapshotClient& snapshots = maintainer.snapshots().client();
   // The store has changed already if only the last step was interrupted.
@@ -224,6 +224,11 @@ Status MoveToReplica(fs::FileSystem& file_system) {
   RETURN_IF_ERROR(moves ? CheckNoFreedObjects(snapshots) : Status());
   RETURN_IF_ERROR(dir.MarkCopy(true));
   RETURN_IF_ERROR(dir.SetStoreUrl(url));
+  ASSIGN_OR_RETURN(
+      const fs::OpenedObjects promoted,
+      fs::OpenObjects(Disk::Posix(), dir, url, fs::WithReplicaKeys({}, settings), fs::ObjectsUse::kUse));
+  promoted.ownership->Start(/*advance_now=*/true);  // The marker then no longer describes a replica.
+  promoted.ownership->Finish();
   settings.clear_replica();
   settings.clear_replica_keys();
   return fs::WriteBackupSettings(Disk::Posix(), dir.path(), settings);

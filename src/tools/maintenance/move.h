@@ -19,6 +19,6 @@ struct MoveOptions {
 // Returns kBusy if the file system is or may still be in use.
 Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const MoveOptions& options);
 // Likewise for an open standalone file system, which it shuts down.
-Status MoveToReplica(fs::FileSystem& file_system);
+Status MoveToReplica(fs::FileSystem& file_system, const std::optional<std::string>& s3_ca);
 
 }  // namespace curvefs::maintenance

@@ -206,8 +206,14 @@ Status BackupService::Drill(Target target) {
                {{"backup", backup_id}, {"replica", site.in_replica}, {"error", s}});
     if (!site.in_replica || (!s.ok() && s.code() != Code::kNotFound))
       return s.code() == Code::kNotFound ? Status(Code::kCorrupt, s.message()) : s;
-    ASSIGN_OR_RETURN(const uint64_t deleted, SweepReplica(site, until_cancelled_));
-    if (deleted > 0) LogInfo("deleted unneeded objects from the replica", {{"objects", deleted}});
+    const Result<uint64_t> deleted = SweepReplica(site, until_cancelled_);
+    if (!deleted && deleted.error() != Code::kCorrupt && deleted.error() != Code::kAccessDenied)
+      return deleted.error();
+    if (!deleted)  // A backup from before the current recovery key is the usual cause.
+      LogWarning("the replica retains all objects until an unreadable backup has expired",
+                 {{"error", deleted.error()}});
+    if (deleted.value_or(0) > 0)
+      LogInfo("deleted unneeded objects from the replica", {{"objects", *deleted}});
     return s.ok() ? s : Status(Code::kCorrupt, s.message());
   });
 }

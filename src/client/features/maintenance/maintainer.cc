@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/bytes.h"
+#include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/net/recovery_key.h"
 
@@ -52,6 +53,20 @@ Status ForgetOtherReplicas(client::SnapshotClient& client, const std::function<b
   });
 }
 
+std::string DescribeBackupProblem(const proto::SnapshotCatalog& catalog, const Maintainer::Backlog& behind) {
+  for (const proto::BackupStatus& status : catalog.status()) {
+    const bool of_replica = status.replica_id() != 0;
+    const std::string where = of_replica ? "the replica" : "the data store";
+    if (!status.drill_error().empty())
+      return fmt::format("the newest backup in {} could not be restored: {}", where, status.drill_error());
+    if (!status.error().empty() &&
+        behind[of_replica ? BackupService::kReplica : BackupService::kDataStore].value_or(Timestamp()).ns !=
+            0)
+      return fmt::format("the last backup to {} failed: {}", where, status.error());
+  }
+  return "";
+}
+
 }  // namespace
 
 Maintainer::Maintainer(client::SnapshotClient& snapshots, client::MetaClient& meta, store::ObjectStore& store,
@@ -82,6 +97,11 @@ bool Maintainer::busy() const {
   const auto running = [](const Job& job) { return job.running.load(); };
   return in_trash_pass_ || schedule_job_.running || std::ranges::any_of(backup_jobs_, running) ||
          std::ranges::any_of(long_jobs_, running);
+}
+
+std::string Maintainer::backup_problem() const {
+  const MutexLock lock(mu_);
+  return backup_problem_;
 }
 
 // ---- Jobs
@@ -228,6 +248,8 @@ Result<SteadyTime> Maintainer::Poll(bool needs_claim, Backlog* backlog) {
     return PlanBackups(BackupService::kReplica, site, catalog, &plan, &behind[BackupService::kReplica]);
   }();
   if (backlog != nullptr && planned.ok()) *backlog = behind;
+  if (const MutexLock lock(mu_); !needs_claim)  // Otherwise the cluster reports it.
+    backup_problem_ = planned.ok() ? DescribeBackupProblem(catalog, behind) : planned.message();
   mount_pause_ = plan.shortest_interval / 4;
   if (needs_claim && (!plan.due.empty() || (claimant_ != 0 && busy()))) {
     const Status claimed = Claim(std::max<Duration>(plan.shortest_interval, std::chrono::seconds(2)));

@@ -62,6 +62,9 @@ class Maintainer {
   // Returns whether a job has ended since the last Poll.
   bool has_results() const { return has_results_; }
 
+  // Returns why the backups or the replica are failing as of the last Poll, or an empty string.
+  std::string backup_problem() const;
+
   // Makes the jobs return soon. Stop also waits for that.
   void Cancel();
   void Stop();
@@ -106,6 +109,8 @@ class Maintainer {
   std::function<Duties()> duties_;
   uint64_t claimant_ = 0;  // Random. 0 until the first claim.
   std::atomic<bool> cancelled_{false}, has_results_{false}, in_trash_pass_{false};
+  mutable Mutex mu_;  // No other lock is acquired while this one is held.
+  std::string backup_problem_ CURVEFS_GUARDED_BY(mu_);
   // Used only by Poll and by `poll_task_`.
   Duration mount_pause_{};
   bool poll_failing_ = false;
