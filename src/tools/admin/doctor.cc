@@ -306,7 +306,7 @@ Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point) {
     checks.push_back({"backups"});
     checks.back().evidence = "the backups of a standalone file system are failing";
     checks.back().Add(Severity::kWarning, mount_point, problem,
-                      "repair the store; the mount retries by itself");
+                      "repair the store; the mount retries automatically");
   }
   return checks;
 }

@@ -51,8 +51,8 @@ class ObjectCopier {
 };
 
 // Deletes the objects in the replica that none of its retained backups needs, and returns their number.
-// Returns kBusy if a backup stays in progress for minutes, because its objects cannot be told from unneeded
-// ones.
+// Returns kBusy if a backup stays in progress for minutes, because its objects cannot be distinguished from
+// unneeded ones.
 Result<uint64_t> SweepReplica(const BackupSite& site, const BackupProgress& progress);
 
 }  // namespace curvefs::fs

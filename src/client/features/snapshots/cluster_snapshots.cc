@@ -67,7 +67,7 @@ Result<proto::UpdateSnapshotsResponse> ClusterSnapshots::UpdateSnapshots(
 
 // Each copyset first recalls its delegations and waits for its transactions, while mutations continue. Then
 // all of them pause, and each resumes when it has proposed its markers. For Consistency::kCrash, the first
-// step only shows that each copyset has a leader, so that the others do not pause in vain.
+// step only shows that each copyset has a leader, so that the others do not pause needlessly.
 Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret, Consistency consistency) {
   using enum ConsistentCut::Prepare;
   const auto prepare = consistency == Consistency::kComplete ? kDrain : kNothing;
