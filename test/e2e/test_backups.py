@@ -341,7 +341,7 @@ def test_promote_retains_the_data_of_the_earlier_backups_in_the_replica(request,
     write_synced(mount / "precious", b"p" * MIB)
     replica.wait_for("precious").umount()
     earlier = replica.list()[-1]["id"]
-    box.curvefs("backup", "create", mount)
+    in_first_bucket = box.json("backup", "create", mount)["id"]
     (mount / "precious").unlink()
     for marker in "first", "second":
         write_synced(mount / marker, b"")
@@ -353,8 +353,26 @@ def test_promote_retains_the_data_of_the_earlier_backups_in_the_replica(request,
             write_synced(mount / marker, b"x" * MIB)
             replica.wait_for(marker).umount()
     assert fs.json("gc", *fs.target, "--older-than", "0s", "--delete", *["--idle"] * (kind == "cluster"))["kept_for_backups"] > 0
-    assert has_data(replica.restore("--backup", earlier).mount() / "precious", b"p" * MIB)
+    for backups, backup in (replica, earlier), (Backups(box, s3), in_first_bucket):
+        assert has_data(backups.restore("--backup", backup).mount() / "precious", b"p" * MIB)
     fs.fsck()
+
+
+@pytest.mark.long
+def test_removing_the_replica_cancels_an_interrupted_move(box, cluster, s3):
+    fs, data = create_s3_fs(box, cluster, s3), os.urandom(8 * MIB)
+    with fs.mount() as mount:
+        for i in range(4):
+            write_synced(mount / str(i), data)
+    replica = add_replica(fs, s3, "--bandwidth", "100K")
+    process = box.spawn(box.program("curvefs"), "replica", "promote", fs.name, env=cluster.env)
+    options = ["replica", "add", fs.name, replica.objects.url]
+    wait_until(lambda: "is moving" in fs.curvefs(*options, code=None).stderr, "the move has begun")
+    process.kill()
+    fs.curvefs("replica", "remove", fs.name, says="the move is cancelled")
+    with fs.mount() as mount:
+        assert has_data(mount / "3", data)
+        write_synced(mount / "new", data)
 
 
 @pytest.mark.long

@@ -14,6 +14,12 @@ Result<BackupService::Settings> FetchBackupSettings(client::MdsClient& mds, FsId
   proto::GetBackupSettingsRequest request;
   request.set_fs_id(fs.value);
   request.set_token(token);
+  if (mds.leader().empty()) {  // Only from a known leader does kNotSupported mean that it runs version 0.1.0.
+    proto::GetFsInfoRequest find_leader;
+    find_leader.set_fs_id(fs.value);
+    const auto found = mds.Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", find_leader);
+    if (!found && mds.leader().empty()) return Fail(found.error());
+  }
   ASSIGN_OR_RETURN(const auto response,
                    mds.Call<proto::GetBackupSettingsResponse>("MdsService/GetBackupSettings", request));
   const proto::FsInfo& info = response.fs();

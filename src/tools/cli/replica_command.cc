@@ -8,6 +8,7 @@
 #include "client/assembly/fs_info.h"
 #include "client/features/backup/backup_reader.h"
 #include "client/local_state/mount_source.h"
+#include "client/local_state/mount_table.h"
 #include "client/options/mount_environment.h"
 #include "common/base/format.h"
 #include "common/config/values.h"
@@ -115,6 +116,12 @@ Status RunReplicaAdd(ReplicatedFs& target, ReplicaArgs& args) {
 Status RunReplicaRemove(ReplicatedFs& target, ReplicaArgs& args) {
   RETURN_IF_ERROR(CheckHasReplica(target));
   const proto::ReplicaInfo replica = target.settings.replica();
+  if (target.info.moving()) {
+    RETURN_IF_ERROR(admin::UpdateReplica(*target.cluster, target.name,
+                                         proto::UpdateReplicaRequest::CANCEL_MOVE, replica));
+    PrintWarning(fmt::format(
+        "the move is cancelled; if it has left {0} read-only, run 'curvefs takeover {0}'", target.name));
+  }
   target.settings.clear_replica();
   target.settings.clear_replica_keys();
   RETURN_IF_ERROR(target.cluster ? admin::UpdateReplica(*target.cluster, target.name,
@@ -199,16 +206,17 @@ Status RunReplicaPromote(ReplicatedFs& target, ReplicaArgs& args) {
       ASSIGN_OR_RETURN(options.stack.secret,
                        fs::ReadSecret(Disk::Posix(), args.passphrase_file, args.rsa_key_file,
                                       std::getenv(fs::kPassphraseVariable)));
-      ASSIGN_OR_RETURN(const auto opened, fs::FileSystem::Open(target.dir, std::move(options)));
-      RETURN_IF_ERROR(maintenance::MoveToReplica(*opened, args.replica.store.s3_ca));
+      RETURN_IF_ERROR(maintenance::MoveToReplica(target.dir, options));
     }
   }
   const std::string url = fs::ReplicaUrl(target.settings.replica());
+  // The URLs are equal after an interruption of the last step, and if only the endpoints differ.
+  const bool known = url != target.data_store;
   PrintResult(
-      args.json, {{"data", url}, {"previous_data", target.data_store}},
+      args.json, {{"data", url}, {"previous_data", known ? Json(target.data_store) : Json()}},
       fmt::format(
           "the data of {} is now in {}, and it can be mounted again\nit no longer uses the objects in {}{}\n",
-          target.name, url, target.data_store,
+          target.name, url, known ? target.data_store : "its previous store",
           args.store_is_lost ? "; 'curvefs fsck' lists the files whose data was not yet in the replica"
                              : ""));
   return {};

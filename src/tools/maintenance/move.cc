@@ -8,6 +8,7 @@
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/fs_info.h"
 #include "client/local_state/mount_identity.h"
+#include "client/local_state/mount_table.h"
 #include "common/base/format.h"
 #include "common/net/token.h"
 #include "meta/model/store_generation.h"
@@ -29,6 +30,14 @@ class NoSuccessor final : public fs::MetadataGeneration {
     return State{.generation = generation};
   }
   std::string name() const override { return "the moved file system"; }
+};
+
+// Deletions succeed without effect, so that both stores retain the data of their backups.
+class UnchangingStore final : public store::ForwardingStore {
+ public:
+  using ForwardingStore::ForwardingStore;
+  Result<uint32_t> Put(const store::ObjectName&, const BufferList&) override { return Fail(Code::kReadOnly); }
+  Status DeleteMany(std::span<const store::ObjectName>) override { return {}; }
 };
 
 // Holds the claim on a file system that is moving, which provides the token and the credentials.
@@ -66,16 +75,19 @@ class MoveClaim {
   proto::ClaimMaintenanceRequest request_;
 };
 
+Result<bool> IsReplicaBehind(fs::BackupService& backups, client::SnapshotClient& client) {
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
+  ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
+  site.in_replica = true;
+  const auto complete = fs::BackupsIn(catalog, site.replica_id());
+  return complete.empty() ? true : fs::HasChangedSince(site, catalog, *complete.back());
+}
+
 // The drill copies the objects that earlier backups had to leave out. An interrupted backup is of an earlier
 // state, so one backup may not be enough.
 Status UpdateReplicaStore(fs::BackupService& backups, client::SnapshotClient& client) {
   for (;;) {
-    ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
-    ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
-    site.in_replica = true;
-    const auto complete = fs::BackupsIn(catalog, site.replica_id());
-    ASSIGN_OR_RETURN(const bool changed,
-                     complete.empty() ? true : fs::HasChangedSince(site, catalog, *complete.back()));
+    ASSIGN_OR_RETURN(const bool changed, IsReplicaBehind(backups, client));
     if (!changed) return backups.Drill(fs::BackupService::kReplica);
     RETURN_IF_ERROR(StatusOnly(backups.BackUp(fs::BackupService::kReplica, nullptr)));
   }
@@ -122,10 +134,7 @@ Status CheckNoFreedObjects(client::SnapshotClient& client) {
 }
 
 Status ForgetFreedObjects(client::ClusterMeta& meta, client::SnapshotClient& snapshots) {
-  struct NoDeletion final : store::ForwardingStore {
-    NoDeletion() : ForwardingStore(nullptr) {}
-    Status DeleteMany(std::span<const store::ObjectName>) override { return {}; }
-  } store;
+  UnchangingStore store(nullptr);
   client::FreedObjects freed(meta, store, /*rounds=*/nullptr);
   // A client that has died can hold the job for 30 seconds.
   for (int pauses = 0;; ++pauses, SleepFor(std::chrono::seconds(1))) {
@@ -172,11 +181,7 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
       RETURN_IF_ERROR(fenced.ownership->TakeOver());
     }
     // A mount that has lost contact with the MDS may have written until now.
-    ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(snapshots));
-    ASSIGN_OR_RETURN(fs::BackupSite site, backups.Site(catalog));
-    site.in_replica = true;
-    ASSIGN_OR_RETURN(const bool changed,
-                     fs::HasChangedSince(site, catalog, *fs::BackupsIn(catalog, site.replica_id()).back()));
+    ASSIGN_OR_RETURN(const bool changed, IsReplicaBehind(backups, snapshots));
     if (changed) RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
   }
   *may_cancel = false;
@@ -196,42 +201,56 @@ Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const 
   if (s.ok()) return admin::UpdateReplica(cluster, fs_name, Request::FINISH_MOVE, fs.replica());
   if (may_cancel && admin::UpdateReplica(cluster, fs_name, Request::CANCEL_MOVE, fs.replica()).ok())
     return {s.code(), s.message() + "; nothing has changed"};
-  return {s.code(),
-          s.message() + "; repeat the command, because the file system cannot be mounted until then"};
+  return {
+      s.code(),
+      s.message() + "; the file system cannot be mounted until you repeat the command or remove the replica"};
 }
 
-Status MoveToReplica(fs::FileSystem& file_system, const std::optional<std::string>& s3_ca) {
-  fs::FsDir& dir = *file_system.dir();
-  ASSIGN_OR_RETURN(proto::BackupSettings settings, fs::ReadBackupSettings(Disk::Posix(), dir.path()));
+Status MoveToReplica(const std::string& path, const fs::FileSystemOptions& options) {
+  ASSIGN_OR_RETURN(auto file_system, fs::FileSystem::Open(path, options));
+  ASSIGN_OR_RETURN(proto::BackupSettings settings, fs::ReadBackupSettings(Disk::Posix(), path));
   if (!settings.has_replica())
-    return {Code::kNotFound, fmt::format("{} has no replica; see 'curvefs help replica'", dir.path())};
-  if (!settings.replica().has_s3() || store::IsVolumeUrl(dir.description().url.data))
+    return {Code::kNotFound, fmt::format("{} has no replica; see 'curvefs help replica'", path)};
+  const fs::StoreUrl previous = file_system->dir()->description().url;
+  if (!settings.replica().has_s3() || store::IsVolumeUrl(previous.data))
     return {Code::kNotSupported,
             "a standalone file system can move only to a bucket, and not from a volume; restore it from its "
             "replica"};
-  ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), {.s3_ca = s3_ca}));
-  fs::Maintainer& maintainer = file_system.maintainer();
-  client::SnapshotClient& snapshots = maintainer.snapshots().client();
+  const fs::ObjectsOptions access = fs::WithReplicaKeys(options.objects, settings);
+  ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), access));
+  const auto snapshots = [&]() -> client::SnapshotClient& {
+    return file_system->maintainer().snapshots().client();
+  };
   // The store has changed already if only the last step was interrupted.
-  const bool moves =
-      url.data != dir.description().url.data || url.s3_endpoint != dir.description().url.s3_endpoint;
+  const bool moves = url.data != previous.data || url.s3_endpoint != previous.s3_endpoint;
   if (moves) {
-    RETURN_IF_ERROR(file_system.vfs().Shutdown());  // Stops the compaction.
-    RETURN_IF_ERROR(UpdateReplicaStore(maintainer.backups(), snapshots));
-    RETURN_IF_ERROR(AdoptReplicaBackups(snapshots, settings.replica()));
+    RETURN_IF_ERROR(file_system->vfs().Shutdown());  // Stops the compaction.
+    RETURN_IF_ERROR(UpdateReplicaStore(file_system->maintainer().backups(), snapshots()));
+    RETURN_IF_ERROR(file_system->Shutdown());
+    file_system.reset();
+    ASSIGN_OR_RETURN(fs::OpenedObjects replica,
+                     fs::OpenDataStore(Disk::Posix(), fs::ReplicaAsFs(settings), access, /*read_only=*/true));
+    ASSIGN_OR_RETURN(file_system,
+                     fs::FileSystem::Open(Disk::Posix(), Clock::System(), path, options,
+                                          std::make_unique<UnchangingStore>(std::move(replica.store))));
+    RETURN_IF_ERROR(file_system->vfs().Shutdown());
+    ASSIGN_OR_RETURN(const bool changed, IsReplicaBehind(file_system->maintainer().backups(), snapshots()));
+    if (changed)
+      return {Code::kBusy, "the file system has been modified during the move; repeat the command"};
+    RETURN_IF_ERROR(AdoptReplicaBackups(snapshots(), settings.replica()));
   }
-  RETURN_IF_ERROR(file_system.Shutdown());  // Deletes the freed objects from the previous store.
-  RETURN_IF_ERROR(moves ? CheckNoFreedObjects(snapshots) : Status());
+  RETURN_IF_ERROR(file_system->Shutdown());  // Forgets the freed objects.
+  RETURN_IF_ERROR(moves ? CheckNoFreedObjects(snapshots()) : Status());
+  fs::FsDir& dir = *file_system->dir();
   RETURN_IF_ERROR(dir.MarkCopy(true));
   RETURN_IF_ERROR(dir.SetStoreUrl(url));
-  ASSIGN_OR_RETURN(
-      const fs::OpenedObjects promoted,
-      fs::OpenObjects(Disk::Posix(), dir, url, fs::WithReplicaKeys({}, settings), fs::ObjectsUse::kUse));
+  ASSIGN_OR_RETURN(const fs::OpenedObjects promoted,
+                   fs::OpenObjects(Disk::Posix(), dir, url, access, fs::ObjectsUse::kUse));
   promoted.ownership->Start(/*advance_now=*/true);  // The marker then no longer describes a replica.
   promoted.ownership->Finish();
   settings.clear_replica();
   settings.clear_replica_keys();
-  return fs::WriteBackupSettings(Disk::Posix(), dir.path(), settings);
+  return fs::WriteBackupSettings(Disk::Posix(), path, settings);
 }
 
 }  // namespace curvefs::maintenance

@@ -18,7 +18,7 @@ struct MoveOptions {
 
 // Returns kBusy if the file system is or may still be in use.
 Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const MoveOptions& options);
-// Likewise for an open standalone file system, which it shuts down.
-Status MoveToReplica(fs::FileSystem& file_system, const std::optional<std::string>& s3_ca);
+// The same for the standalone file system in `path`, which it opens with `options`.
+Status MoveToReplica(const std::string& path, const fs::FileSystemOptions& options);
 
 }  // namespace curvefs::maintenance

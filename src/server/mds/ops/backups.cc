@@ -57,10 +57,12 @@ Status CheckNotInTransit(const proto::FsInfo& fs) {
             fmt::format("the restore of '{}' has not finished; if it was interrupted, repeat that command",
                         fs.fs_name())};
   if (!fs.moving()) return {};
-  return {Code::kBusy,
-          fmt::format(
-              "'{0}' is moving to its replica; if that was interrupted, repeat 'curvefs replica promote {0}'",
-              fs.fs_name())};
+  return {
+      Code::kBusy,
+      fmt::format(
+          "'{0}' is moving to its replica; if that was interrupted, repeat 'curvefs replica promote {0}', "
+          "or cancel it with 'curvefs replica remove {0}'",
+          fs.fs_name())};
 }
 
 Status UpdateReplica(StateTxn& txn, OpContext& context, const proto::UpdateReplicaRequest& request) {
