@@ -190,7 +190,8 @@ void CheckBackupsIn(System& system, const fs::ObjectsOptions& store) {
     options.id = listed.id;
     const auto backup = Must(tools::OpenBackup(Disk::Posix(), options), "open a backup");
     if (const Status& missing = backup.verified.missing; !missing.ok() && !IsUnversioned(missing.message())) {
-      if (System::lost_pending_uploads && !(is_replica && newest)) continue;
+      // A drill adds the objects that were uploaded late only to the replica's newest backup.
+      if (is_replica ? !newest && scenario().writeback() : System::lost_pending_uploads) continue;
       os::Abort("a backup lacks data: " + missing.message());
     }
     const System::Interval taken = is_replica && newest ? System::Interval{system.replicated_at, os::Now()}
