@@ -216,6 +216,7 @@ Status MoveToReplica(const std::string& path, const fs::FileSystemOptions& optio
     return {Code::kNotSupported,
             "a standalone file system can move only to a bucket, and not from a volume; restore it from its "
             "replica"};
+  fs::DescribeImage(file_system->dir()->description(), settings.mutable_image());
   const fs::ObjectsOptions access = fs::WithReplicaKeys(options.objects, settings);
   ASSIGN_OR_RETURN(const fs::StoreUrl url, fs::S3StoreUrl(fs::ReplicaAsFs(settings), access));
   const auto snapshots = [&]() -> client::SnapshotClient& {
@@ -248,6 +249,7 @@ Status MoveToReplica(const std::string& path, const fs::FileSystemOptions& optio
                    fs::OpenObjects(Disk::Posix(), dir, url, access, fs::ObjectsUse::kUse));
   promoted.ownership->Start(/*advance_now=*/true);  // The marker then no longer describes a replica.
   promoted.ownership->Finish();
+  settings.clear_image();
   settings.clear_replica();
   settings.clear_replica_keys();
   return fs::WriteBackupSettings(Disk::Posix(), path, settings);
