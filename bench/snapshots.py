@@ -200,6 +200,12 @@ def measure_snapshots():
 
     clone_seed(root)
     measure_creation(root, options.files)
+    seconds = []
+    for i in range(5):
+        curvefs("snapshot", "create", root, f"good{i}")
+        change_files(root)
+        seconds.append(timed("snapshot", "rollback", root, f"good{i}"))
+    report("Rollback of 100 changes", f"{statistics.median(seconds):.2f} s")
 
 
 PARTS = {"snapshots": measure_snapshots, "backups": measure_backups}

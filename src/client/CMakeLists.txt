@@ -23,4 +23,5 @@ target_include_directories(curvefs_mount PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 curvefs_label_cases(data long *DataCacheModel* *DirtyMapModel*)
 curvefs_label_cases(client long *LeaseProtocol* *.MatchesPlainStoreDespiteLateFetches *.EveryBatchEndsAtPrefixOfHistory
                     MdsTlsTest.Explains* *.WritesThroughWhenRegistrationFails)
-curvefs_label_cases(fs long *.ReadDuringTruncateReturnsNoZeros *.CreationSurvivesCrashAtAnyPoint *WhenAnotherClientFillsVolume)
+curvefs_label_cases(fs long *.ReadDuringTruncateReturnsNoZeros *.CreationSurvivesCrashAtAnyPoint *WhenAnotherClientFillsVolume
+                    RollbackTest.Equals*)

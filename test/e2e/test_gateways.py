@@ -391,6 +391,15 @@ class TestSmb:
     def test_client_example(self, gateway, server, name):
         assert name in gateway.box.shell(recipe("SMB")[2]).stdout
 
+    def test_snapshots_are_previous_versions(self, box, gateway, smbclient, here):
+        for hour in 16, 17:
+            (here / "a").write_text(str(hour))
+            box.curvefs("snapshot", "create", gateway.mount, f"hourly-2026-01-31-{hour}")
+        (here / "a").write_text("new")
+        smbclient("allinfo a", says=["@GMT-2026.01.31-16.00.00", "@GMT-2026.01.31-17.00.00"])
+        smbclient("get @GMT-2026.01.31-16.00.00/a old")
+        assert (box / "old").read_text() == "16"
+
     def test_mounts_see_changes_at_once(self, box, smbclient, here, there):
         data = os.urandom(5 * MIB)
         (box / "data").write_bytes(data)

@@ -1,4 +1,5 @@
 """Snapshots, clones, backups and restores, on standalone and cluster file systems."""
+import collections
 import contextlib
 import datetime
 import errno
@@ -7,6 +8,7 @@ import os
 import random
 import shutil
 import time
+from pathlib import PurePath
 
 import pytest
 
@@ -49,7 +51,7 @@ def test_snapshot_keeps_the_tree_and_returns_its_space(box, fs):
     write_synced(mount / "tree/d0/large", b"new" * MIB)
     (mount / "tree/d1/small").rename(mount / "tree/d2/moved")
     assert {(row["change"], row["path"]) for row in snapshot(mount, "diff", "first")} >= {
-        ("M", "/tree/d0/large"), ("-", "/tree/d1/small"), ("+", "/tree/d2/moved")}
+        ("M", "/tree/d0/large"), ("R", "/tree/d2/moved")}
     changed = describe_tree(mount / "tree")
     snapshot(mount, "create", "second")
     shutil.rmtree(mount / "tree")
@@ -110,15 +112,31 @@ def test_diff_equals_a_comparison_of_the_trees(box, fs):
         return [mount.path, *sorted(mount.path.rglob("*"))]
 
     def read_tree():
-        """Maps each path to its identity, which is the inodes that lead to it, and to its state."""
-        identities, tree = {mount.path.parent: ()}, {}
+        """Maps each path to its inode and its state."""
+        tree = {}
         for path in paths():
             status = path.stat()
-            identities[path] = (*identities[path.parent], status.st_ino)
-            data = path.is_file() and (path.read_bytes(), status.st_nlink, status.st_ctime_ns)
-            state = status.st_mode, sorted(os.listxattr(path)), data
-            tree["/" + "/".join(path.relative_to(mount).parts)] = identities[path], state
+            data = path.is_file() and (path.read_bytes(), status.st_mtime_ns)
+            tree["/" + "/".join(path.relative_to(mount).parts)] = status.st_ino, (status.st_mode, sorted(os.listxattr(path)), data)
         return tree
+
+    def apply(rows, old, new):
+        """Follows the changes as the guide describes, and returns the state of each path."""
+        moves = collections.defaultdict(list)
+        for row in rows:
+            if row["change"] in "-R":
+                moves[row.get("old_path", row["path"])].append(row["path"] if row["change"] == "R" else None)
+        result = {}
+        for path, (inode, state) in old.items():
+            prefix = next((str(p) for p in (PurePath(path), *PurePath(path).parents) if str(p) in moves), None)
+            assert prefix is None or len(moves[prefix]) == 1 and (moves[prefix][0] or prefix == path)
+            if target := path if prefix is None else moves[prefix][0] and moves[prefix][0] + path[len(prefix):]:
+                assert target not in result and (prefix != path or new[target][0] == inode)
+                result[target] = inode, state
+        for change, path in ((row["change"], row["path"]) for row in rows if row["change"] in "+M"):
+            assert (path in result) == (change == "M") and result.get(path) != new[path]
+            result[path] = new[path]
+        return {path: state for path, (_, state) in result.items()}
 
     def change_something():
         existing = paths()
@@ -136,11 +154,8 @@ def test_diff_equals_a_comparison_of_the_trees(box, fs):
         snapshot(mount, "create", i)
         trees.append(read_tree())
     for i, j in [*itertools.pairwise(range(len(trees))), (0, 6), (6, 2)]:
-        a, b = trees[i], trees[j]
-        same = {path for path in a.keys() & b.keys() if a[path][0] == b[path][0]}
-        expected = [*(("-", path) for path in a.keys() - same), *(("+", path) for path in b.keys() - same),
-                    *(("M", path) for path in same if a[path] != b[path])]
-        assert sorted((row["change"], row["path"]) for row in snapshot(mount, "diff", i, j)) == sorted(expected)
+        expected = {path: state for path, (_, state) in trees[j].items()}
+        assert apply(snapshot(mount, "diff", i, j), trees[i], trees[j]) == expected
 
 
 @pytest.mark.sanitized

@@ -74,7 +74,7 @@ struct FileSystemOptions {
     std::string cache_listen;  // As the mount option: HOST:PORT, "none", or empty for the default.
   };
 
-  using SnapshotPart = std::pair<SnapshotId, PartitionId>;  // See client::SnapshotMeta::Part.
+  using SnapshotPart = std::tuple<SnapshotId, PartitionId, InodeId>;  // See client::SnapshotMeta::Part.
 
   // Describes the previous process of a mount that this one continues (ADR 0053).
   struct Restart {

@@ -69,6 +69,7 @@ Result<bool> DescendsFromMount(client::MetaClient& meta, InodeId id, std::set<In
 Result<InodeId> MountedDirectoryFor(client::SnapshotMeta& meta, InodeId id) {
   if (!IsSnapshotInode(id) || IsSnapshotInode(meta.root())) return meta.root();
   ASSIGN_OR_RETURN(const auto origin, meta.OriginOf(id));
+  if (origin.top) return meta.Present(origin.snapshot, origin.top, origin.top);
   ASSIGN_OR_RETURN(const auto tops,
                    meta.List(kSnapshotsDirectory, 0, client::kMaxSnapshots, /*with_inodes=*/false));
   for (const auto& top : tops) {

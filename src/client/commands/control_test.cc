@@ -166,10 +166,10 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
   user.identity = vfs::ControlUser{12345, {}};
   EXPECT_EQ(AllowedRequests(*fs_, reader, kRootInode),
             " remount probe losses locks:inode warmup:inodes:threads:check quota_get:inode:uid:gid"
-            " quota_list quota_report quota_check snapshot_list snapshot_diff:old:new schedule"
+            " quota_list quota_report quota_check snapshot_list snapshot_diff:old:new:inode schedule"
             " backup_list:id:verify trash_list:path");
   EXPECT_EQ(AllowedRequests(*fs_, user, kRootInode),
-            " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
+            " clone:source:parent:name trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 
   ASSERT_TRUE(vfs().MkDir(kRoot, kRootInode, "inside", 0755));
   const InodeId outside = vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;

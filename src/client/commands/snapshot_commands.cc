@@ -1,16 +1,22 @@
-// The control commands for snapshots, backups and clones.
+// The control commands for snapshots, rollbacks, backups and clones.
+#include <absl/cleanup/cleanup.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <ctime>
 
 #include "client/assembly/file_system.h"
 #include "client/commands/control_commands.h"
 #include "client/features/buckets/foreign_check.h"
 #include "client/features/maintenance/maintainer.h"
 #include "client/features/snapshots/clone_tree.h"
+#include "client/features/snapshots/rollback.h"
+#include "client/meta/walk_tree.h"
+#include "client/vfs/permissions.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
 #include "common/base/log.h"
+#include "common/base/printable.h"
 
 namespace curvefs::fs {
 namespace {
@@ -23,6 +29,126 @@ BackupProgress CountReporter(ControlProgress& progress) {
 
 ControlFields SnapshotFields(const proto::Snapshot& snapshot) {
   return {{"name", snapshot.name()}, {"created_ns", static_cast<uint64_t>(snapshot.created_ns())}};
+}
+
+// Returns the directory that the argument "inode" names, or else the root.
+Result<InodeId> DirectoryOperand(FileSystem& fs, const ControlFields& arguments) {
+  const InodeId id =
+      arguments.contains("inode") ? InodeIdOf(NumberIn(arguments, "inode"), fs.root()) : fs.root();
+  if (id == kSnapshotsDirectory || fs.meta().IsView(id) || client::IsTrashInode(id))
+    return Fail(Code::kInvalid, "give a directory of the live file system or of one snapshot");
+  ASSIGN_OR_RETURN(const meta::Inode dir, fs.meta().GetInode(id));
+  if (!dir.is_dir()) return Fail(Code::kNotDirectory);
+  return id;
+}
+
+// Returns the real id of the directory in the snapshot that corresponds to `dir`, or 0. That is `dir` itself
+// if it existed then. Otherwise its path decides, from the closest ancestor that existed.
+Result<InodeId> FindCounterpart(client::SnapshotMeta& meta, const proto::Snapshot& snapshot, InodeId dir) {
+  const SnapshotId id(snapshot.id());
+  InodeId ancestor = dir;
+  Result<meta::Inode> found;
+  int depth = 0;
+  for (;; ++depth) {
+    ASSIGN_OR_RETURN(const auto origin, meta.OriginOf(ancestor));
+    found = meta.FindDirectory(id, origin.inode);
+    if (found) break;
+    if (found.error().code() != Code::kNotFound) return Fail(found.error());
+    if (IsSnapshotInode(dir) || ancestor == meta.root() || depth == meta::kMaxAncestorWalk) return InodeId();
+    ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(ancestor));
+    ancestor = inode.parent;
+  }
+  if (depth == 0) return found->id;
+  const std::string path = PathOf(meta, dir).value_or("");
+  if (!path.starts_with('/') || path.ends_with('/') || path.contains("//") ||
+      std::ranges::count(path, '/') < depth)
+    return Fail(Code::kBusy, "the directory has just been moved or removed");
+  size_t below = path.size();
+  for (; depth > 0; --depth) below = path.rfind('/', below - 1);
+  const auto resolved = ResolveDirectory(meta, meta.Present(id, found->id), path.substr(below));
+  if (!resolved && resolved.error().code() != Code::kNotFound &&
+      resolved.error().code() != Code::kNotDirectory)
+    return resolved;
+  ASSIGN_OR_RETURN(const auto origin, meta.OriginOf(resolved.value_or(InodeId())));
+  return origin.inode;
+}
+
+Status ReportChanges(const TreeDiff& diff, ControlProgress& progress) {
+  struct Line {
+    std::string path;
+    size_t kind;  // An index into kKinds, which has the order of the lines for one path.
+    const TreeChange* change;
+    auto operator<=>(const Line&) const = default;
+  };
+  constexpr std::string_view kKinds = "-R+M";
+  std::vector<Line> lines;
+  for (const TreeChange& change : diff.changes) {
+    const std::string path =
+        change.after.inode ? diff.PathAfter(change.after) : diff.PathBefore(change.before);
+    if (change.renamed) lines.push_back({path, kKinds.find('R'), &change});
+    if (change.modified || !change.renamed)
+      lines.push_back({path, kKinds.find(change.modified ? 'M' : change.after.inode ? '+' : '-'), &change});
+  }
+  std::ranges::sort(lines);
+  for (const auto& [path, kind, change] : lines) {
+    ControlFields fields{{"change", std::string(1, kKinds[kind])},
+                         {"path", Base64Encode(path)},
+                         {"directory", (change->after.inode ? change->after : change->before).is_dir()}};
+    if (kKinds[kind] == 'R') fields["old_path"] = Base64Encode(diff.PathBefore(change->before));
+    RETURN_IF_ERROR(progress.Report(fields));
+  }
+  return {};
+}
+
+void DeleteUnneeded(SnapshotService& service, const proto::Snapshot& snapshot) {
+  if (const Status s = service.Delete([&](const auto& other) { return other.id() == snapshot.id(); });
+      !s.ok())
+    LogWarning("failed to delete a snapshot that a command has taken for itself", {{"error", s}});
+}
+
+Result<proto::Snapshot> CreateUndoSnapshot(SnapshotService& service) {
+  const time_t seconds = service.client().Now().sec();
+  tm parts{};
+  char text[64];
+  const std::string name(text, std::strftime(text, sizeof text, "before-rollback-%Y-%m-%d-%H%M%S",
+                                             ::gmtime_r(&seconds, &parts)));
+  for (int attempt = 1;; ++attempt) {
+    auto created =
+        service.Create(attempt == 1 ? name : fmt::format("{}-{}", name, attempt), proto::Snapshot::MANUAL);
+    if (created || created.error().code() != Code::kExists) return created;
+  }
+}
+
+Status DescribeIncompleteRollback(client::SnapshotClient& client, const proto::Snapshot& target,
+                                  const proto::Snapshot& undo, const Status& cause) {
+  const std::string how_to_undo = fmt::format("roll back to the snapshot '{}' to undo it", undo.name());
+  const auto now = client::FindSnapshot(client, target.name());
+  if (now ? now->id() != target.id() : now.error().code() == Code::kNotFound)
+    return {Code::kNotFound, "the snapshot was deleted, so the rollback is incomplete; " + how_to_undo};
+  return {
+      cause.code(),
+      fmt::format("{}; the rollback is incomplete: {}repeat the command to finish it, or {}",
+                  cause.message().empty() ? cause.ToString() : cause.message(),
+                  IsOutOfSpace(cause.code()) ? "raise the quota or free space, and then " : "", how_to_undo)};
+}
+
+// A copy retains the owner, the group and the privileges, so it must be a file that `user` could create.
+Status CheckUserMayCopy(client::MetaClient& meta, const vfs::Identity& user, const meta::Inode& inode) {
+  if (inode.uid != user.uid || !user.IsMemberOf(inode.gid))
+    return {
+        Code::kAccessDenied,
+        fmt::format("the source has an entry that belongs to {}:{}; only root can clone the files of other "
+                    "users and groups",
+                    inode.uid, inode.gid)};
+  bool privileged = S_ISCHR(inode.mode) || S_ISBLK(inode.mode);
+  if ((inode.flags & meta::kHasXattrs) != 0) {
+    const auto capability = meta.Execute(meta::GetXattrOp{inode.id, client::kCapabilityXattr});
+    if (!capability && capability.error().code() != Code::kNoAttribute) return capability.error();
+    privileged |= capability.has_value();
+  }
+  if (!privileged) return {};
+  return {Code::kAccessDenied,
+          "the source has a device or a file with capabilities, which only root can clone"};
 }
 
 }  // namespace
@@ -86,19 +212,74 @@ Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& argument
   ASSIGN_OR_RETURN(const std::string old_name, Base64Decode(TextIn(arguments, "old")));
   ASSIGN_OR_RETURN(const std::string new_name, Base64Decode(TextIn(arguments, "new")));
   const bool present = FlagIn(arguments, "present");
-  ASSIGN_OR_RETURN(const auto top, fs.snapshot_meta().OriginOf(fs.root()));
+  ASSIGN_OR_RETURN(const InodeId dir, DirectoryOperand(fs, arguments));
   ASSIGN_OR_RETURN(const proto::Snapshot from, client::FindSnapshot(service.client(), old_name));
   ASSIGN_OR_RETURN(const proto::Snapshot to, present ? service.Create("", proto::Snapshot::TEMPORARY)
                                                      : client::FindSnapshot(service.client(), new_name));
-  const Status compared = client::DiffSnapshots(
-      service.client(), top.inode, SnapshotId(from.id()), SnapshotId(to.id()),
-      [&](char change, const std::string& path) {
-        return progress.Report({{"change", std::string(1, change)}, {"path", Base64Encode(path)}});
-      });
-  if (present)
-    RETURN_IF_ERROR(service.Delete([&](const proto::Snapshot& other) { return other.id() == to.id(); }));
-  RETURN_IF_ERROR(compared);
+  const absl::Cleanup release = [&] {
+    if (present) DeleteUnneeded(service, to);
+  };
+  ASSIGN_OR_RETURN(const InodeId before, FindCounterpart(fs.snapshot_meta(), from, dir));
+  ASSIGN_OR_RETURN(const InodeId after, FindCounterpart(fs.snapshot_meta(), to, dir));
+  if (!before && !after) return Fail(Code::kNotFound, "the directory is in neither of the snapshots");
+  ASSIGN_OR_RETURN(const TreeDiff diff,
+                   DiffTrees(fs.snapshot_meta(), service.client(), fs.vfs().admin().data(),
+                             {SnapshotId(from.id()), before}, {SnapshotId(to.id()), after}, /*only=*/"",
+                             [&] { return progress.CheckCancelled(); }));
+  RETURN_IF_ERROR(ReportChanges(diff, progress));
   return ControlFields();
+}
+
+// Restores the directory "inode", or only its entry "entry", from the snapshot "name". Returns the number of
+// "changes", and the snapshot "undo" if there are any. It also reports both before the first change. With
+// "dry_run", reports the changes instead.
+Result<ControlFields> SnapshotRollback(FileSystem& fs, const ControlFields& arguments,
+                                       ControlProgress& progress) {
+  SnapshotService& service = fs.maintainer().snapshots();
+  ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
+  ASSIGN_OR_RETURN(const std::string entry, Base64Decode(TextIn(arguments, "entry")));
+  ASSIGN_OR_RETURN(const InodeId dir, DirectoryOperand(fs, arguments));
+  if (IsSnapshotInode(dir)) return Fail(Code::kReadOnly, "a snapshot cannot be modified; give the live path");
+  ASSIGN_OR_RETURN(const proto::Snapshot target, client::FindSnapshot(service.client(), name));
+  const auto meta = fs.snapshot_meta().CopyWithPrivileges();
+  ASSIGN_OR_RETURN(const InodeId top, FindCounterpart(*meta, target, dir));
+  Status found = top ? Code::kOk : Code::kNotFound;
+  if (arguments.contains("entry")) RETURN_IF_ERROR(meta::CheckName(entry));
+  if (top && !entry.empty())
+    found = StatusOnly(meta->Lookup(meta->Present(SnapshotId(target.id()), top), entry));
+  if (found.code() == Code::kNotFound)
+    return Fail(Code::kNotFound, fmt::format("the snapshot '{}' does not have this path", ToPrintable(name)));
+  RETURN_IF_ERROR(found);
+
+  const bool dry_run = FlagIn(arguments, "dry_run");
+  ASSIGN_OR_RETURN(const proto::Snapshot present,
+                   dry_run ? service.Create("", proto::Snapshot::TEMPORARY) : CreateUndoSnapshot(service));
+  bool has_begun = false;
+  const absl::Cleanup release = [&] {
+    if (!has_begun) DeleteUnneeded(service, present);
+  };
+  RETURN_IF_ERROR(StatusOnly(meta->FindDirectory(SnapshotId(present.id()), dir)));
+  // The mount's own object presents the files whose data is read, because the data cache uses it.
+  ASSIGN_OR_RETURN(const TreeDiff diff,
+                   DiffTrees(fs.snapshot_meta(), service.client(), fs.vfs().admin().data(),
+                             {SnapshotId(present.id()), dir}, {SnapshotId(target.id()), top}, entry,
+                             [&] { return progress.CheckCancelled(); }));
+  ControlFields result{{"changes", uint64_t{diff.changes.size()}}};
+  if (dry_run) RETURN_IF_ERROR(ReportChanges(diff, progress));
+  RETURN_IF_ERROR(CheckCanRollBack(service.client(), SnapshotId(present.id()), diff));
+  if (dry_run) return result;
+  if (!diff.changes.empty()) {
+    // If the sender is killed, its user still needs this name.
+    result["undo"] = present.name();
+    RETURN_IF_ERROR(progress.Report(result));
+    has_begun = true;
+  }
+  const Status s =
+      RollBack(*meta, service.client(), fs.vfs(), SnapshotId(present.id()), SnapshotId(target.id()), diff,
+               /*restores_top=*/entry.empty(), CountReporter(progress));
+  if (!s.ok() && has_begun) return Fail(DescribeIncompleteRollback(service.client(), target, present, s));
+  RETURN_IF_ERROR(s);
+  return result;
 }
 
 // Sets the fields of the schedule that are given, and returns all of them.
@@ -198,11 +379,23 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
 
 Result<ControlFields> CloneCommand(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
+  const InodeId source = InodeIdOf(NumberIn(arguments, "source"), fs.root()),
+                parent = InodeIdOf(NumberIn(arguments, "parent"), fs.root());
+  const auto meta = fs.snapshot_meta().CopyWithPrivileges();
+  InodeCheck check;
+  if (const std::optional<vfs::ControlUser> sender = progress.user()) {
+    const vfs::Identity user{sender->uid, sender->groups.empty() ? UINT32_MAX : sender->groups.front(),
+                             sender->groups};
+    Status s = vfs::CheckPathAccess(fs.meta(), user, source, /*wanted=*/0);
+    if (s.ok()) s = vfs::CheckPathAccess(fs.meta(), user, parent, vfs::kMayWrite | vfs::kMayExecute);
+    if (s.code() == Code::kAccessDenied)
+      return Fail(s.code(), "you may not reach the source, or may not write to the directory of the target");
+    RETURN_IF_ERROR(s);
+    check = [&meta, user](const meta::Inode& inode) { return CheckUserMayCopy(*meta, user, inode); };
+  }
   ASSIGN_OR_RETURN(const uint64_t inodes,
-                   CloneTree(*fs.snapshot_meta().CopyWithPrivileges(), fs.maintainer().snapshots().client(),
-                             fs.vfs(), InodeIdOf(NumberIn(arguments, "source"), fs.root()),
-                             InodeIdOf(NumberIn(arguments, "parent"), fs.root()), TextIn(arguments, "name"),
-                             CountReporter(progress)));
+                   CloneTree(*meta, fs.maintainer().snapshots().client(), fs.vfs(), source, parent,
+                             TextIn(arguments, "name"), check, CountReporter(progress)));
   return ControlFields{{"inodes", inodes}};
 }
 

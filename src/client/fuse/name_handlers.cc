@@ -223,7 +223,8 @@ void NameHandlers::On(Exchange& x, const Create& op) {
 void NameHandlers::On(Exchange& x, const OpenDir&) {
   Result<vfs::Opened> opened = vfs_.OpenDir(x.request.inode);
   if (!opened) return replier_.Fail(x, opened.error());
-  const uint32_t flags = options_.cache_directories ? FOPEN_CACHE_DIR | FOPEN_KEEP_CACHE : 0;
+  const uint32_t flags =
+      options_.cache_directories && opened->keep_cache ? FOPEN_CACHE_DIR | FOPEN_KEEP_CACHE : 0;
   if (!x.reply.Structs(fuse_open_out{.fh = opened->handle, .open_flags = flags}))
     vfs_.Release(x.request.inode, opened->handle);
 }

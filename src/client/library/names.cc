@@ -10,7 +10,7 @@ namespace {
 constexpr uint32_t kMayChangeEntries = vfs::kMayWrite | vfs::kMayExecute;
 
 Result<Location> LocateNewName(Context& context, std::string_view path, bool for_directory = false) {
-  ASSIGN_OR_RETURN(Location at, Locate(context, path, Follow::kNever));
+  ASSIGN_OR_RETURN(Location at, LocateForCreation(context, path, Follow::kNever));
   if (at.inode) return Fail(Code::kExists);
   if (at.trailing_slash && !for_directory) return Fail(Code::kNotFound);
   RETURN_IF_ERROR(context.CheckWritable(at.dir.id));
@@ -129,7 +129,7 @@ Status Rename(Context& context, std::string_view path, std::string_view new_path
   ASSIGN_OR_RETURN(const meta::RenameKind mode, vfs::ParseRenameFlags(flags));
   const bool exchange = flags == RENAME_EXCHANGE, no_replace = (flags & RENAME_NOREPLACE) != 0;
   ASSIGN_OR_RETURN(const Location from, Locate(context, path, Follow::kNever));
-  ASSIGN_OR_RETURN(const Location to, Locate(context, new_path, Follow::kNever));
+  ASSIGN_OR_RETURN(const Location to, LocateForCreation(context, new_path, Follow::kNever));
   if (!from.is_entry()) return Code::kBusy;
   if (!to.is_entry()) return no_replace ? Code::kExists : Code::kBusy;
   RETURN_IF_ERROR(context.CheckWritable(from.dir.id));

@@ -120,7 +120,8 @@ Result<FilePtr> OpenFile::Open(Context& context, std::string_view path, int flag
     return dir.is_dir() ? CreateFile(context, dir, {}, flags, mode) : Fail(Code::kNotDirectory);
   }
   for (int attempt = 1;; ++attempt) {
-    ASSIGN_OR_RETURN(const Location at, Locate(context, path, follow));
+    ASSIGN_OR_RETURN(const Location at,
+                     create ? LocateForCreation(context, path, follow) : Locate(context, path, follow));
     if (create && at.trailing_slash && at.is_entry()) return Fail(Code::kIsDirectory);
     if (!at.inode && !create) return Fail(Code::kNotFound);
     auto file =

@@ -15,9 +15,11 @@ Result<meta::Inode> LookupChild(Context& context, const meta::Inode& dir, std::s
   if (name == "." || (name == ".." && dir.id == meta.root())) return meta.GetInode(dir.id);
   if (name == "..") return meta.GetInode(dir.parent);
   if (name.size() > kMaxName) return Fail(Code::kNameTooLong);
-  // The Vfs adds the virtual files, the effect of dirty data and the tracking of lost names. Only the latter
-  // matters in the middle of a path.
-  if (!last && context.vfs.CountLosses() == 0) return meta.Lookup(dir.id, name);
+  // The Vfs adds the virtual files, the effect of dirty data, the views of snapshots and the tracking of lost
+  // names. Only the last two matter in the middle of a path.
+  const bool concerns_view =
+      name == client::kSnapshotsName || (IsSnapshotInode(dir.id) && meta.IsView(dir.id));
+  if (!last && !concerns_view && context.vfs.CountLosses() == 0) return meta.Lookup(dir.id, name);
   ASSIGN_OR_RETURN(vfs::Entry entry, context.vfs.Lookup(context.caller, dir.id, name));
   context.vfs.Forget(entry.inode.id, 1);
   return std::move(entry.inode);
@@ -82,6 +84,14 @@ Result<Location> Locate(Context& context, std::string_view path, Follow follow) 
       dir = *std::move(child);
     }
   }
+}
+
+Result<Location> LocateForCreation(Context& context, std::string_view path, Follow follow) {
+  Result<Location> at = Locate(context, path, follow);
+  if (at && at->name == client::kSnapshotsName && at->inode &&
+      context.file_system.meta().IsView(at->inode->id))
+    at->inode.reset();
+  return at;
 }
 
 Result<meta::Inode> Resolve(Context& context, std::string_view path, Follow follow) {

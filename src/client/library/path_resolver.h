@@ -32,6 +32,9 @@ struct Location {
 // kNameTooLong, or kLoop after too many symbolic links.
 Result<Location> Locate(Context& context, std::string_view path, Follow follow);
 
+// Like Locate, but a view of snapshots counts as a name that does not exist.
+Result<Location> LocateForCreation(Context& context, std::string_view path, Follow follow);
+
 // Like Locate, but the last component must exist.
 Result<meta::Inode> Resolve(Context& context, std::string_view path, Follow follow);
 

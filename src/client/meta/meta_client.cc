@@ -84,7 +84,7 @@ Duration MetaClient::AttrTtl(const meta::Inode& inode) {
 
 Duration MetaClient::NameTtl(InodeId dir, std::string_view name, InodeId inode) {
   if (dir == kSnapshotsDirectory || IsTrashInode(inode)) return {};
-  if (IsSnapshotInode(inode)) return kSnapshotTtl;
+  if (IsSnapshotInode(inode)) return IsView(dir) || IsView(inode) ? Duration() : kSnapshotTtl;
   const auto session = FindSession(dir);
   return session ? session->meta->NameTtl(dir, name, inode) : Duration();
 }

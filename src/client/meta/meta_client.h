@@ -25,6 +25,9 @@
 
 namespace curvefs::client {
 
+// The name of the hidden directory that lists the snapshots of its parent.
+inline constexpr std::string_view kSnapshotsName = ".snapshots";
+
 // The ids of /.trash and its contents satisfy IsSnapshotInode.
 inline constexpr InodeId kTrashDirectory =
     MakeInodeId(PartitionId(kSnapshotsDirectoryPartition.value - 1), 1);
@@ -195,6 +198,14 @@ class MetaClient : public NamespaceClient {
   ClusterMeta* cluster() const { return cluster_; }  // Null for a standalone file system.
   // Returns the clock on which all clients of the file system agree. For a standalone one, that is `local`.
   const Clock& SharedClock(const Clock& local = Clock::System()) const;
+
+  // Returns the *view* `.snapshots` of a live directory other than the root, or kNotFound if the newest
+  // snapshot lacks that directory. Lookup does not find a view, so a real entry takes precedence.
+  virtual Result<meta::Inode> FindView(InodeId) { return Fail(Code::kNotFound); }
+  // Returns whether the inode is a result of FindView. Neither its name nor its entries may be cached.
+  virtual bool IsView(InodeId) { return false; }
+  // For an entry of a view, returns the parent that it has below the `.snapshots` of the root.
+  virtual Result<InodeId> FormerParentOf(InodeId) { return Fail(Code::kInvalid); }
 
   // Sets the access time after a read. Other mounts may see the update late, and a crash may lose it.
   Status NoteAccess(InodeId inode, Timestamp time);

@@ -155,6 +155,10 @@ Result<MountState> DecodeMountState(const std::string& bytes) {
   return state;
 }
 
+// A part with a top directory does not fit in one item. The key of item i is then kExtendedPart + i, and the
+// item kPartExtensions + i has its snapshot and its top. Version 0.1.0 sees a snapshot that does not exist.
+constexpr uint64_t kExtendedPart = 1U << 31, kPartExtensions = 1 << 21;
+
 struct SharedState::Layout {
   PairList<1 << 16> sessions;
   PairList<kFirstMirrorPartition.value - kFirstSnapshotPartition.value> snapshot_parts;
@@ -203,7 +207,14 @@ void SharedState::SetSession(uint64_t copyset, uint64_t session) {
 
 void SharedState::AddSnapshotPart(fs::FileSystemOptions::SnapshotPart part) {
   const MutexLock lock(mu_);
-  layout_->snapshot_parts.Append(part.first.value, part.second.value);
+  const auto& [snapshot, partition, top] = part;
+  auto& list = layout_->snapshot_parts;
+  if (!top) return list.Append(snapshot.value, partition.value);
+  const uint64_t index = list.size;
+  CURVEFS_CHECK(index < kPartExtensions);
+  list.items[kPartExtensions + index].key = snapshot.value;
+  list.items[kPartExtensions + index].value = top.value;
+  list.Append(kExtendedPart + index, partition.value);
 }
 
 std::map<uint64_t, uint64_t> SharedState::Sessions() const {
@@ -215,8 +226,14 @@ std::map<uint64_t, uint64_t> SharedState::Sessions() const {
 
 std::vector<fs::FileSystemOptions::SnapshotPart> SharedState::SnapshotParts() const {
   std::vector<fs::FileSystemOptions::SnapshotPart> parts;
-  for (const auto& item : std::span(layout_->snapshot_parts.items, layout_->snapshot_parts.size.load()))
-    parts.emplace_back(SnapshotId(item.key.load()), PartitionId(static_cast<uint32_t>(item.value)));
+  const auto& list = layout_->snapshot_parts;
+  for (size_t i = 0; i < list.size; ++i) {
+    const bool extended = i < kPartExtensions && list.items[i].key == kExtendedPart + i;
+    const auto& item = list.items[extended ? kPartExtensions + i : i];
+    parts.emplace_back(SnapshotId(static_cast<uint32_t>(item.key)),
+                       PartitionId(static_cast<uint32_t>(list.items[i].value)),
+                       InodeId(extended ? item.value.load() : 0));
+  }
   return parts;
 }
 

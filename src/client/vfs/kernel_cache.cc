@@ -117,8 +117,9 @@ Status KernelCacheImpl::WriteBackPagesAndWait(std::span<const InodeId> files, ui
   return progress->written == files.size() ? Status() : Status(Code::kUnavailable, "the mount is stopping");
 }
 
-bool KernelCacheImpl::MayAppearExternally(InodeId parent, std::string_view) {
-  return client::IsTrashInode(parent);
+bool KernelCacheImpl::MayAppearExternally(InodeId parent, std::string_view name) {
+  return name == client::kSnapshotsName ||
+         (IsSnapshotInode(parent) && (client::IsTrashInode(parent) || meta_.IsView(parent)));
 }
 
 bool KernelCacheImpl::WritersMustWait() {

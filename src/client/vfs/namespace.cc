@@ -4,6 +4,8 @@
 #include <cstdio>
 
 #include "client/meta/request_context.h"
+#include "client/vfs/permissions.h"
+#include "client/vfs/process_info.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -30,7 +32,7 @@ Result<meta::RenameKind> ParseRenameFlags(unsigned flags) {
   }
 }
 
-Result<Entry> Namespace::Lookup(const Caller&, InodeId parent, std::string_view name) {
+Result<Entry> Namespace::Lookup(const Caller& caller, InodeId parent, std::string_view name) {
   state_.Count(OperationKind::kLookup);
   if (const auto file = VirtualFileOf(parent, name, /*bounded=*/true)) {
     if (VirtualFiles::IsControl(VirtualFiles::IdOf(*file)) && !state_.control.enabled())
@@ -51,10 +53,25 @@ Result<Entry> Namespace::Lookup(const Caller&, InodeId parent, std::string_view 
   const bool dirty = attributes_.AnyDirty();
   if (dirty && client::IsTrashInode(parent))
     RETURN_IF_ERROR(durability_.FlushAll());  // The view shows only stored data.
-  ASSIGN_OR_RETURN(meta::Inode inode, state_.import_claims.Lookup(parent, name));
-  state_.lost_names.NoteFound(parent, name, inode);
-  Entry entry = attributes_.MakeEntry(std::move(inode), dirty);
-  entry.cacheable = !client::IsTrashInode(entry.inode.id);
+  Result<meta::Inode> inode = state_.import_claims.Lookup(parent, name);
+  // The kernel does not ask to create a name that its lookup has found.
+  if (!inode && inode.error().code() == Code::kNotFound && name == client::kSnapshotsName) {
+    inode = meta_.FindView(parent);
+    if (inode && IsCreatingName(caller, name)) return Fail(Code::kNotFound);
+  }
+  if (!inode) return Fail(std::move(inode).error());
+  // The kernel checks only today's ancestors, and the directory may have been more private in the snapshot.
+  // The entry is never cached, so each path walk comes here.
+  const bool in_view = IsSnapshotInode(parent) && meta_.IsView(parent);
+  if (in_view && caller.uid != 0) {
+    ASSIGN_OR_RETURN(const InodeId former_parent, meta_.FormerParentOf(inode->id));
+    RETURN_IF_ERROR(
+        CheckPathAccess(meta_, {caller.uid, caller.gid, GroupsOf(caller)}, former_parent, kMayExecute));
+  }
+  state_.lost_names.NoteFound(parent, name, *inode);
+  Entry entry = attributes_.MakeEntry(*std::move(inode), dirty);
+  const InodeId id = entry.inode.id;
+  entry.cacheable = !IsSnapshotInode(id) || !(client::IsTrashInode(id) || meta_.IsView(id) || in_view);
   return entry;
 }
 
@@ -225,7 +242,7 @@ Status Namespace::ReadDir(InodeId id, uint64_t cookie, bool attributes,
       if (l.inode.id && attributes) {
         state_.lost_names.NoteFound(id, l.name, l.inode);
         entry = attributes_.MakeEntry(std::move(l.inode), dirty);
-        entry.cacheable = !client::IsTrashInode(id);
+        entry.cacheable = !IsSnapshotInode(id) || !(client::IsTrashInode(id) || meta_.IsView(id));
         e.entry = &entry;
       }
       if (!visit(e)) {

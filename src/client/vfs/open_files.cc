@@ -129,9 +129,13 @@ Result<Opened> OpenFiles::Open(const Caller& caller, InodeId id, int flags, bool
 Result<Opened> OpenFiles::OpenDir(InodeId id) {
   state_.Count(OperationKind::kOpenDir);
   ASSIGN_OR_RETURN(const meta::Inode inode, meta_.OpenInode(id));
-  if (inode.is_dir()) return AddHandle(*nodes_.Activate(id), {.flags = O_RDONLY});
-  meta_.NoteClosed(id);
-  return Fail(Code::kNotDirectory);
+  if (!inode.is_dir()) {
+    meta_.NoteClosed(id);
+    return Fail(Code::kNotDirectory);
+  }
+  Opened opened = AddHandle(*nodes_.Activate(id), {.flags = O_RDONLY});
+  opened.keep_cache = !IsSnapshotInode(id) || !meta_.IsView(id);
+  return opened;
 }
 
 Result<BufferList> OpenFiles::Read(InodeId id, HandleId handle, uint64_t offset, size_t n, bool fills_pages) {

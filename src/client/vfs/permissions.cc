@@ -52,6 +52,25 @@ Status CheckAccess(const Identity& user, const meta::Inode& inode, const meta::A
   return Grants(user, inode, acl, wanted) ? Code::kOk : Code::kAccessDenied;
 }
 
+Status CheckPathAccess(client::MetaClient& meta, const Identity& user, InodeId id, uint32_t wanted) {
+  for (int depth = 0; id && !client::IsTrashInode(id) && depth < meta::kMaxAncestorWalk; ++depth) {
+    ASSIGN_OR_RETURN(const meta::Inode inode, meta.GetInode(id));
+    meta::Acl acl;
+    if ((inode.flags & meta::kHasAccessAcl) != 0) {
+      ASSIGN_OR_RETURN(const std::string value, meta.Execute(meta::GetXattrOp{id, meta::kAclAccess}));
+      ASSIGN_OR_RETURN(acl, meta::ParseAcl(value));
+    }
+    RETURN_IF_ERROR(CheckAccess(user, inode, acl, std::exchange(wanted, kMayExecute)));
+    if (id == meta.root()) return {};
+    if (meta.IsView(inode.parent)) {
+      ASSIGN_OR_RETURN(const InodeId former_parent, meta.FormerParentOf(id));
+      RETURN_IF_ERROR(CheckPathAccess(meta, user, former_parent, kMayExecute));
+    }
+    id = inode.parent;
+  }
+  return Code::kAccessDenied;
+}
+
 Status CheckOpen(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, int flags) {
   uint32_t wanted = 0;
   if ((flags & O_ACCMODE) != O_WRONLY) wanted |= kMayRead;

@@ -39,6 +39,11 @@ Result<meta::Acl> ReadAccessAcl(Vfs& vfs, const meta::Inode& inode);
 // Returns kAccessDenied unless `user` has all of `wanted`, a mask of Permission.
 Status CheckAccess(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, uint32_t wanted);
 
+// Returns kAccessDenied unless `user` has `wanted` on the inode, and may search each directory from the root
+// to it. For an inode in a view, that includes the directories that were above the view's directory in the
+// snapshot. This follows the primary parents, and blocks while it reads them.
+Status CheckPathAccess(client::MetaClient& meta, const Identity& user, InodeId inode, uint32_t wanted);
+
 // Checks open(2) with `flags`. Returns kAccessDenied, or kNotPermitted for O_NOATIME.
 Status CheckOpen(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, int flags);
 

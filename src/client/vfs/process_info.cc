@@ -1,14 +1,62 @@
 #include "client/vfs/process_info.h"
 
+#include <fcntl.h>
+#include <linux/limits.h>
+#include <sys/syscall.h>
+#include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
+#include <cstdio>
 #include <fstream>
 #include <sstream>
 #include <string>
 
 namespace curvefs::vfs {
+namespace {
+
+// Before Linux 5.7, reading /proc/PID/syscall waits for an execve(2), which may be waiting for this mount.
+bool CanInspectSystemCalls() {
+  utsname system{};
+  std::pair<int, int> version;
+  return ::uname(&system) == 0 &&
+         std::sscanf(system.release, "%d.%d", &version.first, &version.second) == 2 &&
+         version >= std::pair(5, 7);
+}
+
+// Returns the address of the path that a system call creates, or 0.
+uint64_t AddressOfNewPath(long number, const std::array<uint64_t, 4>& arguments) {
+  switch (number) {
+#ifdef SYS_mkdir  // Newer architectures have only the calls that take a directory.
+    case SYS_open:
+      return (arguments[1] & O_CREAT) != 0 ? arguments[0] : 0;
+    case SYS_creat:
+    case SYS_mkdir:
+    case SYS_mknod:
+      return arguments[0];
+    case SYS_link:
+    case SYS_rename:
+    case SYS_symlink:
+#endif
+    case SYS_mkdirat:
+    case SYS_mknodat:
+      return arguments[1];
+    case SYS_openat:
+      return (arguments[2] & O_CREAT) != 0 ? arguments[1] : 0;
+    case SYS_symlinkat:
+      return arguments[2];
+    case SYS_linkat:
+    case SYS_renameat:
+    case SYS_renameat2:
+      return arguments[3];
+    default:
+      return 0;
+  }
+}
+
+}  // namespace
 
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
   if (caller.uid == 0 || caller.uid == inode.uid) return true;
@@ -46,6 +94,37 @@ std::vector<uint32_t> GroupsOf(const Caller& caller) {
 
 bool InGroup(const Caller& caller, uint32_t gid) {
   return caller.uid == 0 || caller.gid == gid || std::ranges::count(GroupsOf(caller), gid) > 0;
+}
+
+// FUSE does not pass the intent of a lookup. See proc_pid_syscall(5) for the format.
+bool IsCreatingName(const Caller& caller, std::string_view name) {
+  if (caller.pid == 0 || caller.groups || !CanInspectSystemCalls()) return false;
+  const std::string process = "/proc/" + std::to_string(caller.pid);
+  std::string line = "running";  // The caller may not have gone to sleep yet.
+  for (int attempt = 0; attempt < 1'000 && line == "running"; ++attempt) {
+    if (attempt > 0) SleepFor(std::chrono::microseconds(100));
+    std::ifstream file(process + "/syscall");
+    if (!std::getline(file, line)) return false;
+  }
+  long number = -1;
+  std::array<uint64_t, 4> arguments{};
+  std::istringstream(line) >> number >> std::hex >> arguments[0] >> arguments[1] >> arguments[2] >>
+      arguments[3];
+  const uint64_t address = AddressOfNewPath(number, arguments);
+  const int memory = address != 0 ? ::open((process + "/mem").c_str(), O_RDONLY | O_CLOEXEC) : -1;
+  if (memory < 0) return false;
+  // Only the pages of the path are read. The next one could be a mapping of a file in this mount.
+  std::string path;
+  for (char piece[256]; !path.contains('\0') && path.size() < PATH_MAX;) {
+    const uint64_t at = address + path.size();
+    const ssize_t n = ::pread(memory, piece, sizeof piece - at % sizeof piece, static_cast<off_t>(at));
+    if (n <= 0) break;
+    path.append(piece, static_cast<size_t>(n));
+  }
+  ::close(memory);
+  path.resize(std::min(path.find('\0'), path.size()));
+  while (path.ends_with('/')) path.pop_back();
+  return path.substr(path.rfind('/') + 1) == name;
 }
 
 int64_t BootTimeNs() {

@@ -16,6 +16,11 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
 // Returns whether the caller is root, or has `gid` as its primary or a supplementary group.
 bool InGroup(const Caller& caller, uint32_t gid);
 
+// Returns whether the caller waits in a system call that creates a path whose last component is `name`.
+// Returns false if that cannot be determined, as without the permission to trace the caller, or before
+// Linux 5.7.
+bool IsCreatingName(const Caller& caller, std::string_view name);
+
 // Returns CLOCK_BOOTTIME in nanoseconds.
 int64_t BootTimeNs();
 struct ProcessStart {

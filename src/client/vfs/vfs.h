@@ -199,8 +199,8 @@ class KernelCache {
   // Call before a read starts. Waits briefly while an append may yet give the kernel too large a length.
   virtual void AwaitAppliedAppends(InodeId inode) = 0;
 
-  // Returns whether the trash can create this name without a request from the kernel. If so, the kernel must
-  // not cache a failed lookup of it.
+  // Returns whether the trash or a new snapshot can create this name without a request from the kernel. If
+  // so, the kernel must not cache a failed lookup of it.
   virtual bool MayAppearExternally(InodeId parent, std::string_view name) = 0;
 
   // Returns whether this mount has removed the last name of an inode that the kernel has.

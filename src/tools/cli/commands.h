@@ -47,6 +47,7 @@ void AddFsckCommand(Command& parent);
 void AddGcCommand(Command& parent);
 void AddImportCommand(Command& parent);
 void AddInfoCommand(Command& parent);
+void AddDuCommand(Command& parent);
 void AddInviteCommand(Command& parent);
 void AddKeysCommand(Command& parent);
 void AddLoadCommand(Command& parent);

@@ -1,12 +1,15 @@
+// `curvefs info` and `curvefs du`, which read the virtual extended attributes.
 #include <sys/stat.h>
 
 #include <cstdlib>
+#include <map>
 #include <memory>
 #include <sstream>
 
 #include "client/local_state/fs_dir.h"
 #include "common/base/disk.h"
 #include "common/base/ids.h"
+#include "common/base/printable.h"
 #include "common/config/values.h"
 #include "store/codec/data_key.h"
 #include "tools/cli/commands.h"
@@ -23,6 +26,7 @@ constexpr const char* kInodeAttribute = "curvefs.inode";
 // The recursive usage of a directory, in the attributes curvefs.dir.NAME.
 constexpr const char* kRecursiveCounters[] = {"rentries", "rfiles", "rsubdirs", "rbytes"};
 constexpr size_t kMaxDescriptionBytes = 1 << 20;
+constexpr uint64_t kDefaultDuRows = 20;
 
 struct InfoArgs {
   std::vector<std::string> paths;
@@ -186,7 +190,80 @@ int RunInfo(Connections& connections, const InfoArgs& args) {
   return exit_code;
 }
 
+struct DuArgs {
+  std::string path;
+  std::optional<uint64_t> top, depth;
+  bool json = false;
+};
+
+struct MeasuredDirectory {
+  FilePath file;
+  uint64_t depth = 0, bytes = 0, files = 0, directories = 0;
+};
+
+Result<uint64_t> ReadCounter(const FilePath& dir, const char* counter) {
+  ASSIGN_OR_RETURN(const std::string text, dir.ReadAttribute(fmt::format("curvefs.dir.{}", counter)));
+  return std::strtoull(text.c_str(), nullptr, 10);
+}
+
+// No directory is larger than its parent, so only those in the result have to be listed.
+Result<int> RunDu(Connections& connections, const DuArgs& args) {
+  ASSIGN_OR_RETURN(const FilePath top, connections.Open(args.path, Connections::kRead));
+  RETURN_IF_ERROR(StatusOnly(top.Root()));
+  ASSIGN_OR_RETURN(const auto top_stat, top.Stat(/*follow_link=*/true));
+  if (!S_ISDIR(top_stat.st_mode)) return Fail(FromErrno(ENOTDIR, args.path));
+  std::multimap<uint64_t, MeasuredDirectory, std::greater<>> candidates;
+  const auto add = [&](const FilePath& dir, uint64_t depth) -> Status {
+    ASSIGN_OR_RETURN(const uint64_t bytes, ReadCounter(dir, "rbytes"));
+    candidates.emplace(bytes, MeasuredDirectory{dir, depth, bytes});
+    return {};
+  };
+  RETURN_IF_ERROR(add({top.client, top.path + "/", top.name}, 0));
+  int exit_code = kExitOk;
+  const auto report = [&](const Status& s) {
+    if (!s.ok() && s.code() != Code::kNotFound) exit_code = config::ReportError("du", s, kExitFailed);
+  };
+  Json json = Json::array();
+  Table table({{"SIZE", Table::kRight}, {"FILES", Table::kRight}, {"DIRECTORIES", Table::kRight}, {"PATH"}});
+  const auto show = [&](MeasuredDirectory dir) -> Status {
+    ASSIGN_OR_RETURN(dir.files, ReadCounter(dir.file, "rfiles"));
+    ASSIGN_OR_RETURN(dir.directories, ReadCounter(dir.file, "rsubdirs"));
+    const std::string path = ToPrintable(dir.file.name);
+    json.push_back(
+        {{"path", path}, {"bytes", dir.bytes}, {"files", dir.files}, {"directories", dir.directories}});
+    table.AddRow(config::RoundedSize(dir.bytes), dir.files, dir.directories, path);
+    if (dir.directories == 0 || dir.depth == args.depth || json.size() == args.top.value_or(kDefaultDuRows))
+      return {};
+    ASSIGN_OR_RETURN(const FilePath::Entries entries, dir.file.ListDirectory());
+    for (const auto& [name, st] : entries) {
+      if (S_ISDIR(st.st_mode) && st.st_dev == top_stat.st_dev)
+        report(add(dir.file.Child(name), dir.depth + 1));
+    }
+    return {};
+  };
+  while (!candidates.empty() && json.size() < args.top.value_or(kDefaultDuRows))
+    report(show(std::move(candidates.extract(candidates.begin()).mapped())));
+  PrintResult(args.json, json, table.ToString());
+  return exit_code;
+}
+
 }  // namespace
+
+void AddDuCommand(Command& parent) {
+  auto args = std::make_shared<DuArgs>();
+  Command& command = parent.AddCommand("du", "List the largest directories, without reading the whole tree");
+  command.SetDescription(
+      "The size is the total length of the files below a directory. A file with several names counts only "
+      "once.");
+  command.AddPositional("DIR", &args->path, kAnyPathHelp).Required();
+  command.AddOption("--top", "N", &args->top,
+                    fmt::format("List this many directories. Default: {}.", kDefaultDuRows));
+  command.AddOption("--depth", "N", &args->depth, "Go at most this many levels below DIR.");
+  AddJsonFlag(command, &args->json);
+  command.AddExample("curvefs du /mnt/home --depth 1");
+  Connections::SetActionWithExitCode(command,
+                                     [args](Connections& connections) { return RunDu(connections, *args); });
+}
 
 void AddInfoCommand(Command& parent) {
   auto args = std::make_shared<InfoArgs>();

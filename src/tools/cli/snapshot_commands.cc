@@ -25,12 +25,12 @@ struct SnapshotArgs {
   std::string path, name, other;
   std::optional<uint64_t> hourly, daily, weekly, id;
   std::optional<std::string> every, keep, since;
-  bool all = false, json = false;
+  bool all = false, json = false, dry_run = false;
   BackupSource source;
 };
 
-std::string PathIn(const fs::ControlFields& fields) {
-  return ToPrintable(Base64Decode(TextIn(fields, "path")).value_or("?"));
+std::string PathIn(const fs::ControlFields& fields, const std::string& name = "path") {
+  return ToPrintable(Base64Decode(TextIn(fields, name)).value_or("?"));
 }
 std::string TimeIn(const fs::ControlFields& fields, const std::string& name) {
   return FormatTime(Timestamp{static_cast<int64_t>(NumberIn(fields, name))});
@@ -49,7 +49,9 @@ Json FieldsToJson(const fs::ControlFields& fields) {
   for (const std::string name : {"backup_interval", "backup_retention"}) {
     if (json.erase(name + "_s") > 0) json[name + "_seconds"] = NumberIn(fields, name + "_s");
   }
-  if (fields.contains("path")) json["path"] = PathIn(fields);
+  for (const std::string name : {"path", "old_path"}) {
+    if (fields.contains(name)) json[name] = PathIn(fields, name);
+  }
   return json;
 }
 
@@ -65,6 +67,12 @@ Result<fs::ControlFields> CallWithProgress(const FilePath& target, const fs::Con
                                            std::vector<fs::ControlFields>* rows = nullptr) {
   ProgressLine line(activity);
   return target.Call(request, [&](const fs::ControlFields& fields) {
+    if (fields.contains("undo")) {
+      line.Clear();
+      std::fprintf(stderr, "the snapshot '%s' has the state before this command\n",
+                   TextIn(fields, "undo").c_str());
+      return;
+    }
     if (fields.contains("done")) return line.ShowCount(NumberIn(fields, "done"), 0, "records");
     if (rows != nullptr) rows->push_back(fields);
   });
@@ -126,17 +134,66 @@ Status RunSnapshotList(Connections& connections, const SnapshotArgs& args) {
   return {};
 }
 
+void PrintChanges(const std::vector<fs::ControlFields>& rows, bool json) {
+  if (json) return PrintJson(RowsToJson(rows));
+  for (const fs::ControlFields& row : rows)
+    Print("{} {}{}\n", TextIn(row, "change"),
+          row.contains("old_path") ? PathIn(row, "old_path") + " -> " : "", PathIn(row));
+}
+
 Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
+  fs::ControlRequest request{
+      "snapshot_diff",
+      {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}, {"present", args.other.empty()}}};
+  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
+  RETURN_IF_ERROR(StatusOnly(target.Root()));
+  ASSIGN_OR_RETURN(const auto dir, target.Stat(/*follow_link=*/true));
+  if (!S_ISDIR(dir.st_mode)) return FromErrno(ENOTDIR, args.path);
+  // A mount of version 0.1.0 rejects the argument.
+  if (!CheckIsRoot(target).ok()) request.arguments["inode"] = dir.st_ino;
   std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(StatusOnly(CallFileSystem(connections, args,
-                                            {"snapshot_diff",
-                                             {{"old", Base64Encode(args.name)},
-                                              {"new", Base64Encode(args.other)},
-                                              {"present", args.other.empty()}}},
-                                            "comparing", &rows)));
-  if (args.json) PrintJson(RowsToJson(rows));
-  for (size_t i = 0; !args.json && i < rows.size(); ++i)
-    Print("{} {}\n", TextIn(rows[i], "change"), PathIn(rows[i]));
+  RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
+  PrintChanges(rows, args.json);
+  return {};
+}
+
+// Returns the directory that contains `file`. Makes the path of `file` absolute, and removes a trailing
+// slash.
+FilePath SplitOffParent(FilePath* file) {
+  std::filesystem::path path = std::filesystem::absolute(file->path);
+  while (!path.has_filename() && path.has_relative_path()) path = path.parent_path();
+  file->path = path;
+  return {file->client, path.parent_path() / ".", path.parent_path()};
+}
+
+Status RunSnapshotRollback(Connections& connections, const SnapshotArgs& args) {
+  fs::ControlRequest request{"snapshot_rollback",
+                             {{"name", Base64Encode(args.name)}, {"dry_run", args.dry_run}}};
+  // The path need not exist, so a word must not select a whole file system of that name.
+  ASSIGN_OR_RETURN(FilePath target, connections.OpenFile(args.path, Connections::kWrite));
+  auto dir = target.Stat(/*follow_link=*/false);
+  if (!dir && dir.error().code() != Code::kNotFound) return dir.error();
+  if (!dir || !S_ISDIR(dir->st_mode)) {
+    const FilePath parent = SplitOffParent(&target);
+    request.arguments["entry"] = Base64Encode(target.BaseName());
+    target = parent;
+    dir = target.Stat(/*follow_link=*/false);
+    if (!dir && dir.error().code() == Code::kNotFound)
+      return {Code::kNotFound,
+              fmt::format("{} does not exist; roll back that directory instead", target.name)};
+    if (!dir) return dir.error();
+  }
+  request.arguments["inode"] = dir->st_ino;
+  std::vector<fs::ControlFields> rows;
+  ASSIGN_OR_RETURN(const auto result, CallWithProgress(target, request, "rolling back", &rows));
+  if (args.dry_run) {
+    PrintChanges(rows, args.json);
+    return {};
+  }
+  PrintResult(args.json, FieldsToJson(result),
+              result.contains("undo")
+                  ? fmt::format("rolled back {}\n", CountOf(NumberIn(result, "changes"), "change"))
+                  : fmt::format("{} has not changed since the snapshot\n", args.path));
   return {};
 }
 
@@ -259,10 +316,7 @@ Status RunBackupVerify(Connections& connections, const SnapshotArgs& args) {
 Status RunClone(Connections& connections, const SnapshotArgs& args) {
   ASSIGN_OR_RETURN(FilePath target, connections.OpenFile(args.other, Connections::kWrite));
   ASSIGN_OR_RETURN(const FilePath source, connections.Open(args.path, Connections::kRead));
-  std::filesystem::path path = std::filesystem::absolute(target.path).lexically_normal();
-  if (!path.has_filename()) path = path.parent_path();
-  target.path = path;
-  const FilePath parent{target.client, path.parent_path() / ".", path.parent_path()};
+  const FilePath parent = SplitOffParent(&target);
   ASSIGN_OR_RETURN(const auto from, source.Stat(/*follow_link=*/false));
   ASSIGN_OR_RETURN(const auto into, parent.Stat(/*follow_link=*/false));
   if (source.client != parent.client || from.st_dev != into.st_dev)
@@ -414,9 +468,10 @@ Command& AddPathCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& ar
 
 void AddSnapshotCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
-  Command& group = parent.AddCommand("snapshot", "Create, list, compare and delete snapshots");
+  Command& group = parent.AddCommand("snapshot", "Create, compare, roll back to and delete snapshots");
   group.SetDescription(
-      "A snapshot is one consistent moment of the whole file system. Users read it at MNT/.snapshots/NAME.");
+      "A snapshot is one consistent moment of the whole file system. Users read it at DIR/.snapshots/NAME in "
+      "any directory.");
   group.AddExample("curvefs snapshot create /mnt before-upgrade");
   AddPathCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
                  "curvefs snapshot create /mnt before-upgrade")
@@ -433,13 +488,30 @@ void AddSnapshotCommand(Command& parent) {
                  "curvefs snapshot delete /mnt before-upgrade")
       .AddPositional("NAME", &args->name, "Name of the snapshot.")
       .Required();
-  Command& diff = AddPathCommand(group, args, "diff", "List the paths that have changed since a snapshot",
-                                 &RunSnapshotDiff, "curvefs snapshot diff /mnt before-upgrade");
+  Command& diff =
+      AddPathCommand(group, args, "diff", "List the paths that have changed since a snapshot",
+                     &RunSnapshotDiff, "curvefs snapshot diff /mnt/project before-upgrade", "DIR");
   diff.SetDescription(
-      "Each path is marked as added (+), removed (-) or modified (M). A rename is a removal and an "
-      "addition.");
+      "Each path below DIR is marked as added (+), removed (-), renamed (R) or modified (M). A removed path "
+      "and the "
+      "first path of a rename are those in OLD.");
   diff.AddPositional("OLD", &args->name, "Name of the earlier snapshot.").Required();
   diff.AddPositional("NEW", &args->other, "Name of the later snapshot. Default: the present.");
+  Command& rollback = group.AddCommand("rollback", "Restore a directory or a file in place from a snapshot");
+  rollback.SetDescription(
+      "The command first takes a snapshot, with which you can undo it. Directories and unmodified files keep "
+      "their "
+      "inodes, quotas and mounts. Stop the programs that write below PATH: one that has a modified file open "
+      "keeps "
+      "the replaced file. If the command is interrupted, repeat it.");
+  rollback.AddPositional("PATH", &args->path, "A path in a mount, or a URL. It may have been deleted.")
+      .Required();
+  rollback.AddPositional("NAME", &args->name, "Name of the snapshot.").Required();
+  rollback.AddFlag("--dry-run", &args->dry_run, "Only list the changes that the rollback would make.");
+  AddJsonFlag(rollback, &args->json);
+  rollback.AddExample("curvefs snapshot rollback /mnt/project before-upgrade");
+  Connections::SetAction(
+      rollback, [args](Connections& connections) { return RunSnapshotRollback(connections, *args); });
   Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
                                      &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
   schedule.SetDescription(
@@ -492,9 +564,9 @@ void AddCloneCommand(Command& parent) {
                      "curvefs clone /mnt/.snapshots/monday/project /mnt/project-monday", "SRC");
   command.SetDescription(
       "SRC may be in a snapshot. DST appears whole or not at all. Owners, modes, times, extended attributes "
-      "and hard links are "
-      "preserved. Only root "
-      "and the user who mounted the file system can run this command.");
+      "and hard links are preserved. Other users than root and the one who mounted the file system can clone "
+      "only "
+      "their own files.");
   command
       .AddPositional("DST", &args->other, "A new path in the same mount, or a URL in the same file system.")
       .Required();

@@ -21,6 +21,51 @@ Result<std::map<std::string, std::string>> HashTree(Mount& mount, const std::str
   return hashes;
 }
 
+// Like HashTree, and adds the first name of each file, which reveals the hard links.
+Result<std::map<std::string, std::string>> HashTreeWithLinks(Mount& mount, const std::string& root) {
+  ASSIGN_OR_RETURN(auto hashes, HashTree(mount, root));
+  std::map<uint64_t, std::string> first_names;
+  for (auto& [path, hash] : hashes) {
+    if (path.ends_with('/') || path.ends_with('@')) continue;
+    ASSIGN_OR_RETURN(const uint64_t inode, mount.InodeNumber(root + path));
+    hash += " " + first_names.try_emplace(inode, path).first->second;
+  }
+  return hashes;
+}
+
+// Makes one change in `top`, or across the boundary between `top` and `outside`.
+Status ChangeTree(Mount& mount, const std::string& top, const std::string& outside,
+                  const std::string& new_name) {
+  std::vector<std::string> entries, directories;
+  for (const std::string& root : {top, outside}) {
+    ASSIGN_OR_RETURN(const std::vector<std::string> paths, ListTree(mount, root));
+    for (const std::string& path : paths) {
+      if (path.ends_with('/')) directories.push_back(root + path);
+      if (path != "/" && !path.ends_with('@')) entries.push_back(root + path);
+    }
+  }
+  const std::string target = directories[os::Below(directories.size())] + new_name;
+  if (entries.empty() || os::Chance(0.1)) return mount.MakeDirectory(target);
+  const std::string entry = entries[os::Below(entries.size())];
+  if (entry.ends_with('/')) {
+    const std::string dir = entry.substr(0, entry.size() - 1);
+    return target.starts_with(entry) ? RemoveTree(mount, dir) : mount.Rename(dir, target);
+  }
+  switch (os::Below(4)) {
+    case 0:
+      return mount.Remove(entry);
+    case 1:
+      return mount.Rename(entry, target);
+    case 2:
+      return mount.Link(entry, target);
+    default:
+      return mount.WithFile(entry, O_WRONLY, [&](const Mount::File& file) -> Status {
+        RETURN_IF_ERROR(mount.Write(file, 0, new_name));
+        return mount.Sync(file);
+      });
+  }
+}
+
 // Takes snapshots, and checks that they and their clones show one instant, and never change.
 class Snapshots {
  public:
@@ -36,7 +81,9 @@ class Snapshots {
     if (copy->is_snapshot && os::Chance(0.1))
       CheckCommand(
           StatusOnly(mount.Command("snapshot_diff", {{"old", Base64Encode(copy->name)}, {"present", true}})));
-    if (os::Chance(0.6)) return;
+    const bool rolls_back = !copy->is_snapshot && scenario().Enables("rollbacks", 2);
+    if (rolls_back) CheckCommand(RollBack(mount, *copy));
+    if (!rolls_back && os::Chance(0.6)) return;
     const Status deleted = copy->is_snapshot ? StatusOnly(system_.RandomFullMount().Command(
                                                    "snapshot_delete", {{"name", Base64Encode(copy->name)}}))
                                              : RemoveTree(mount, copy->name);
@@ -78,6 +125,46 @@ class Snapshots {
     if (client != mount.client_id()) return {};  // A new mount has other inode numbers for snapshots.
     RETURN_IF_ERROR(cloned);
     copies_.push_back(clone);
+    return {};
+  }
+
+  // Changes the clone, and checks that a rollback restores it and spares its neighbor. The clone is then no
+  // longer the copy of a snapshot.
+  Status RollBack(Mount& mount, const Copy& clone) {
+    const std::string top = clone.root() + kWorkDirectory, outside = clone.root() + "outside";
+    const auto change = [&]() -> Status {
+      for (uint64_t left = 1 + os::Below(10); left > 0; --left)
+        RETURN_IF_ERROR(ChangeTree(mount, top, outside, fmt::format("entry{}", ++last_number_)));
+      return {};
+    };
+    const fs::ControlFields name{{"name", Base64Encode(clone.name)}};
+    RETURN_IF_ERROR(mount.MakeDirectory(outside));
+    RETURN_IF_ERROR(change());
+    RETURN_IF_ERROR(StatusOnly(mount.Command("snapshot_create", name)));
+    RETURN_IF_ERROR(change());
+    RETURN_IF_ERROR(
+        StatusOnly(mount.Command("snapshot_create", {{"name", Base64Encode(clone.name + "-changed")}})));
+    fs::ControlFields request = name;
+    ASSIGN_OR_RETURN(request["inode"], mount.InodeNumber(top));
+    Status s = Code::kBusy;
+    for (int attempt = 0; attempt < 3 && !s.ok(); ++attempt) {
+      if (attempt > 0) os::Count("reached: a rollback is repeated");
+      CheckCommand(s = StatusOnly(system_.RandomFullMount().Command("snapshot_rollback", request)));
+    }
+    RETURN_IF_ERROR(s);
+    Mount& reader = system_.RandomFullMount();
+    for (const auto& [dir, snapshot] :
+         {std::pair(top, clone.name), std::pair(outside, clone.name + "-changed")}) {
+      ASSIGN_OR_RETURN(const auto expected, HashTreeWithLinks(reader, dir + "/.snapshots/" + snapshot));
+      ASSIGN_OR_RETURN(auto actual, HashTreeWithLinks(reader, dir));
+      for (const auto& [path, hash] : expected) {
+        if (actual[path] != hash)
+          os::Abort(fmt::format("wrong tree: after a rollback, {}{} is '{}' instead of '{}'", dir, path,
+                                actual[path], hash));
+      }
+      if (actual != expected) os::Abort("wrong tree: after a rollback, " + dir + " has additional entries");
+    }
+    os::Count("checked: rollback");
     return {};
   }
 

@@ -79,7 +79,8 @@ Result<ControlFields> ExportCommand(FileSystem& fs, const ControlFields& argumen
   ASSIGN_OR_RETURN(options.address, AddressIn(arguments));
   ASSIGN_OR_RETURN(options.filter, FilterIn(arguments));
   ASSIGN_OR_RETURN(options.top, DirectoryIn(fs, arguments, /*writable=*/false));
-  if (options.top == kSnapshotsDirectory || client::IsTrashInode(options.top))
+  if (options.top == kSnapshotsDirectory || fs.meta().IsView(options.top) ||
+      client::IsTrashInode(options.top))
     return Fail(Code::kInvalid, "give a directory of the live file system or of one snapshot");
   options.path = PathOf(fs.meta(), options.top).value_or("?");
   return ExportTree(fs, options, progress);

@@ -11,11 +11,14 @@ namespace {
 
 // The calls in progress can add more, for which the range of partition ids has ample space.
 constexpr size_t kMaxSnapshotParts = 1 << 19;
+// The id of a view is that of its directory in this snapshot, which cannot exist.
+constexpr SnapshotId kViewSnapshot{UINT32_MAX};
 
 }  // namespace
 
 void SnapshotMeta::RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part) {
-  for (const auto& [snapshot, partition] : parts) (void)Present(snapshot, MakeInodeId(partition, 1));
+  for (const auto& [snapshot, partition, top] : parts)
+    (void)Present(snapshot, MakeInodeId(partition, 1), top);
   on_new_part_ = std::move(on_new_part);
 }
 
@@ -31,23 +34,24 @@ std::unique_ptr<SnapshotMeta> SnapshotMeta::CopyWithPrivileges() {
   return copy;
 }
 
-InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode) {
+InodeId SnapshotMeta::Present(SnapshotId snapshot, InodeId inode, InodeId top) {
   if (!inode) return inode;
   if (snapshot == mounted_) return InodeId(inode.value + kMirrorOffset);
   const MutexLock lock(mu_);
   const PartitionId next(kFirstSnapshotPartition.value + static_cast<uint32_t>(parts_.size()));
-  const auto [found, added] = partition_of_.try_emplace({snapshot, PartitionOf(inode)}, next);
+  const auto [found, added] = partition_of_.try_emplace(Part(snapshot, PartitionOf(inode), top), next);
   if (added) parts_.push_back(found->first);
   if (added && on_new_part_) on_new_part_(found->first);
   CURVEFS_CHECK(found->second < kFirstMirrorPartition);
   return MakeInodeId(found->second, inode.value);
 }
 
-meta::Inode SnapshotMeta::Present(SnapshotId snapshot, meta::Inode inode) {
+meta::Inode SnapshotMeta::Present(SnapshotId snapshot, meta::Inode inode, InodeId top) {
   if (drops_privileges_) DropPrivileges(&inode);
-  const bool is_top = inode.id == live_.root();
-  inode.id = Present(snapshot, inode.id);
-  inode.parent = !is_top                  ? Present(snapshot, inode.parent)
+  const bool is_top = inode.id == (top ? top : live_.root());
+  inode.id = Present(snapshot, inode.id, top);
+  inode.parent = !is_top                  ? Present(snapshot, inode.parent, top)
+                 : top                    ? Present(kViewSnapshot, top)
                  : IsSnapshotInode(root_) ? root_
                                           : kSnapshotsDirectory;
   return inode;
@@ -59,16 +63,84 @@ Result<SnapshotMeta::Origin> SnapshotMeta::OriginOf(InodeId id) {
   const size_t index = PartitionOf(id).value - kFirstSnapshotPartition.value;
   const MutexLock lock(mu_);
   if (index >= parts_.size()) return Fail(Code::kStale, "the inode is not in a snapshot");
-  return Origin{parts_[index].first, MakeInodeId(parts_[index].second, id.value)};
+  const auto& [snapshot, partition, top] = parts_[index];
+  return Origin{snapshot, MakeInodeId(partition, id.value), top};
 }
 
-Result<meta::Inode> SnapshotMeta::RootOf(SnapshotId id, std::string_view name) {
-  const auto root =
-      reader_.Read(id, [&](const meta::Reader& reader) { return reader.GetInode(live_.root()); });
-  if (root && root->nlink > 0) return Present(id, *root);
-  if (!root && root.error().code() != Code::kNotFound && root.error().code() != Code::kStale) return root;
-  return Fail(Code::kNotFound,
-              fmt::format("the mounted directory did not exist when the snapshot '{}' was taken", name));
+// A token for a directory obtains the proof for an inode in another partition by reading its dentry.
+void SnapshotMeta::FetchProofs(SnapshotId snapshot, InodeId dir) {
+  std::vector<InodeId> path{dir};
+  while (path.back() && path.back() != live_.root() && std::ssize(path) < meta::kMaxAncestorWalk)
+    path.push_back(live_.GetInode(path.back()).value_or(meta::Inode()).parent);
+  for (size_t i = path.size() - 1; i > 0 && path.back(); --i) {
+    if (PartitionOf(path[i]) == PartitionOf(path[i - 1])) continue;
+    (void)reader_.Read(snapshot, [&](const meta::Reader& reader) {
+      return meta::ListDirectory(reader, path[i], 0,
+                                 [&](const meta::ListedEntry& e) { return e.dentry.inode != path[i - 1]; });
+    });
+  }
+}
+
+Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir) {
+  const auto read = [&](const meta::Reader& reader) -> Result<meta::Inode> {
+    ASSIGN_OR_RETURN(const meta::Inode found, reader.GetDirectory(dir));
+    meta::Inode at = found;
+    for (int depth = 0; at.nlink > 0 && at.id != kRootInode && depth < meta::kMaxAncestorWalk; ++depth) {
+      if (at.id == live_.root()) break;
+      ASSIGN_OR_RETURN(at, reader.GetInode(at.parent));
+    }
+    if (at.nlink == 0 || at.id != live_.root()) return Fail(Code::kNotFound);
+    return found;
+  };
+  Result<meta::Inode> found = reader_.Read(snapshot, read);
+  if (!found && found.error().code() == Code::kAccessDenied) {
+    FetchProofs(snapshot, dir);
+    found = reader_.Read(snapshot, read);
+  }
+  // kStale: the partition is newer than the snapshot. kAccessDenied: it was outside the token's directory.
+  const Code code = StatusOnly(found).code();
+  if (code != Code::kNotFound && code != Code::kStale && code != Code::kAccessDenied) return found;
+  return Fail(Code::kNotFound, fmt::format("the {}directory did not exist when the snapshot was taken",
+                                           dir == live_.root() ? "mounted " : ""));
+}
+
+Result<meta::Inode> SnapshotMeta::RootOf(SnapshotId id, InodeId top) {
+  ASSIGN_OR_RETURN(meta::Inode root, FindDirectory(id, top ? top : live_.root()));
+  return Present(id, std::move(root), top);
+}
+
+// Each path walk through a view calls this. The name of a snapshot is cached under a lease, unlike the
+// catalog.
+Result<meta::Inode> SnapshotMeta::FindView(InodeId dir) {
+  if (IsSnapshotInode(dir)) return Fail(Code::kNotFound);
+  std::string name;
+  {
+    const MutexLock lock(mu_);
+    name = newest_name_;
+  }
+  const Result<SnapshotId> known = name.empty() ? Fail(Code::kNotFound) : client_.ResolveName(name);
+  if (!known || !FindDirectory(*known, dir)) {
+    ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, ReadCatalog(client_));
+    const proto::Snapshot* newest = nullptr;
+    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+      if (IsVisible(snapshot) && (newest == nullptr || snapshot.id() > newest->id())) newest = &snapshot;
+    }
+    if (newest == nullptr) return Fail(Code::kNotFound);
+    RETURN_IF_ERROR(StatusOnly(FindDirectory(SnapshotId(newest->id()), dir)));
+    const MutexLock lock(mu_);
+    newest_name_ = newest->name();
+  }
+  return GetInode(Present(kViewSnapshot, dir));
+}
+
+Result<InodeId> SnapshotMeta::FormerParentOf(InodeId entry) {
+  ASSIGN_OR_RETURN(const Origin origin, OriginOf(entry));
+  ASSIGN_OR_RETURN(const meta::Inode dir, FindDirectory(origin.snapshot, origin.inode));
+  return Present(origin.snapshot, dir.parent);
+}
+
+bool SnapshotMeta::IsView(InodeId id) {
+  return OriginOf(id).value_or(Origin()).snapshot == kViewSnapshot;
 }
 
 Status SnapshotMeta::MountSnapshot(std::string_view name) {
@@ -76,7 +148,7 @@ Status SnapshotMeta::MountSnapshot(std::string_view name) {
   Result<Origin> first = OriginOf(MakeInodeId(kFirstSnapshotPartition, 1));
   if (!first) {
     ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
-    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(SnapshotId(snapshot.id()), name));
+    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(SnapshotId(snapshot.id()), InodeId()));
     first = OriginOf(root.id);
   }
   mounted_ = first->snapshot;
@@ -86,19 +158,19 @@ Status SnapshotMeta::MountSnapshot(std::string_view name) {
 }
 
 template <typename Op>
-Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
+Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op, InodeId top) {
   if constexpr (std::is_same_v<Op, meta::GetInodeOp>) {
     // A link count of 1 means that the number of subdirectories is unknown.
-    return meta::Inode{.id = kSnapshotsDirectory,
+    return meta::Inode{.id = op.inode,
                        .mode = S_IFDIR | 0555,
                        .nlink = 1,
                        .atime = started_,
                        .mtime = started_,
                        .ctime = started_,
-                       .parent = root_};
+                       .parent = top ? top : root_};
   } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
     ASSIGN_OR_RETURN(const SnapshotId id, client_.ResolveName(op.name));
-    return RootOf(id, op.name);
+    return RootOf(id, top);
   } else if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
     ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalog(client_));
     std::ranges::sort(*catalog.mutable_snapshot(), {}, &proto::Snapshot::id);
@@ -106,7 +178,7 @@ Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op) {
     for (const proto::Snapshot& snapshot : catalog.snapshot()) {
       const uint64_t cookie = meta::kMaxReservedCookie + snapshot.id();
       if (!IsVisible(snapshot) || cookie <= op.cookie || entries.size() == op.max_entries) continue;
-      const auto root = RootOf(SnapshotId(snapshot.id()), snapshot.name());
+      const auto root = RootOf(SnapshotId(snapshot.id()), top);
       if (root) entries.push_back({snapshot.name(), {root->id, S_IFDIR >> 12}, cookie, *root});
       if (!root && root.error().code() != Code::kNotFound) return Fail(root.error());
     }
@@ -130,26 +202,27 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
       if (parts_.size() >= kMaxSnapshotParts)
         return Fail(Code::kNoMemory, "this mount has no inode numbers left for snapshots; mount it again");
     }
-    if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op);
+    if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op, InodeId());
     ASSIGN_OR_RETURN(const Origin origin, OriginOf(op.routing_inode()));
+    if (origin.snapshot == kViewSnapshot) return ReadSnapshotsDirectory(op, origin.inode);
     Op real = op;
     if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
       real.dir = origin.inode;
       ASSIGN_OR_RETURN(auto entries, reader_.List(origin.snapshot, real));
       for (meta::DirEntry& entry : entries) {
-        entry.dentry.inode = Present(origin.snapshot, entry.dentry.inode);
-        if (entry.inode.id) entry.inode = Present(origin.snapshot, std::move(entry.inode));
+        entry.dentry.inode = Present(origin.snapshot, entry.dentry.inode, origin.top);
+        if (entry.inode.id) entry.inode = Present(origin.snapshot, std::move(entry.inode), origin.top);
       }
       return entries;
     } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
       ASSIGN_OR_RETURN(meta::Inode inode, reader_.Lookup(origin.snapshot, origin.inode, real.name));
-      return Present(origin.snapshot, std::move(inode));
+      return Present(origin.snapshot, std::move(inode), origin.top);
     } else {
       real.inode = origin.inode;
       auto reply =
           reader_.Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
       if constexpr (std::is_same_v<typename Op::Reply, meta::Inode>) {
-        if (reply) return Present(origin.snapshot, *std::move(reply));
+        if (reply) return Present(origin.snapshot, *std::move(reply), origin.top);
       } else if constexpr (std::is_same_v<Op, meta::GetXattrOp>) {
         if (drops_privileges_ && op.name.view() == kCapabilityXattr) return Fail(Code::kNoAttribute);
       } else if constexpr (std::is_same_v<Op, meta::ListXattrsOp>) {

@@ -1,9 +1,12 @@
-// SnapshotMeta adds the read-only directories /.snapshots and /.trash to a MetaClient, or presents one
+// SnapshotMeta adds the read-only directories DIR/.snapshots and /.trash to a MetaClient, or presents one
 // snapshot as the whole file system.
 //
-// An inode of a snapshot needs an id that differs from that of the live inode. Each pair of a snapshot and a
-// partition therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
+// An inode of a snapshot needs an id that differs from that of the live inode. The kernel allows only one
+// parent for a directory, so the id also depends on the `.snapshots` through which the inode was reached.
+// Each Part therefore gets a partition id of its own, which is valid only in this object. Thread-safe.
 #pragma once
+
+#include <tuple>
 
 #include "client/features/snapshots/snapshot_reader.h"
 #include "client/features/trash/trash_view.h"
@@ -11,16 +14,14 @@
 
 namespace curvefs::client {
 
-inline constexpr std::string_view kSnapshotsName = ".snapshots";  // In the root of a mount.
-
 class SnapshotMeta final : public MetaClient {
  public:
   // Both arguments must outlive this object.
   SnapshotMeta(MetaClient& live, SnapshotClient& client)
       : MetaClient(live.cluster()), live_(live), client_(client), reader_(client), root_(live.root()) {}
 
-  // The pairs that have a partition id, in the order of their ids.
-  using Part = std::pair<SnapshotId, PartitionId>;
+  // A snapshot, a real partition, and Origin::top. The parts are numbered in the order of their first use.
+  using Part = std::tuple<SnapshotId, PartitionId, InodeId>;
   // Continues the numbering of an earlier object, so that its inode ids remain valid. `on_new_part` may be
   // null; otherwise it is called under a mutex before a new id is returned. Call this before anything else.
   void RestoreParts(std::span<const Part> parts, std::function<void(Part)> on_new_part);
@@ -38,11 +39,19 @@ class SnapshotMeta final : public MetaClient {
   struct Origin {
     SnapshotId snapshot;  // 0 for a live inode.
     InodeId inode;
+    InodeId top;  // The directory whose view leads to the inode. 0 for the root of the mount.
   };
   // Returns kStale for an id that this object has not returned.
   Result<Origin> OriginOf(InodeId id);
   // The reverse of OriginOf, for an inode of a snapshot.
-  InodeId Present(SnapshotId snapshot, InodeId inode);
+  InodeId Present(SnapshotId snapshot, InodeId inode, InodeId top = {});
+  // Returns the directory with the real id `dir` as it was in the snapshot, without presenting its ids.
+  // Returns kNotFound if it did not exist or was outside the mounted directory.
+  Result<meta::Inode> FindDirectory(SnapshotId snapshot, InodeId dir);
+
+  Result<meta::Inode> FindView(InodeId dir) override;
+  bool IsView(InodeId id) override;
+  Result<InodeId> FormerParentOf(InodeId entry) override;
 
   FsId fs() const override { return live_.fs(); }
   FsId object_fs() const override { return live_.object_fs(); }
@@ -92,13 +101,15 @@ class SnapshotMeta final : public MetaClient {
   template <typename Op>
   Result<typename Op::Reply> Run(const Op& op);
   Result<meta::CloneReply> Run(const meta::CloneRangeOp& op);
-  // Executes a read of the directory /.snapshots itself.
+  // Executes a read of the `.snapshots` of `top`, which is as in Origin.
   template <typename Op>
-  Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op);
+  Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op, InodeId top);
   InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
-  Result<meta::Inode> RootOf(SnapshotId id, std::string_view name);
+  // Returns the entry of a `.snapshots` for one snapshot.
+  Result<meta::Inode> RootOf(SnapshotId id, InodeId top);
+  void FetchProofs(SnapshotId snapshot, InodeId dir);
 
-  meta::Inode Present(SnapshotId snapshot, meta::Inode inode);
+  meta::Inode Present(SnapshotId snapshot, meta::Inode inode, InodeId top);
 
   MetaClient& live_;
   SnapshotClient& client_;
@@ -112,6 +123,7 @@ class SnapshotMeta final : public MetaClient {
   std::function<void(Part)> on_new_part_;
   std::vector<Part> parts_ CURVEFS_GUARDED_BY(mu_);  // Indexed from kFirstSnapshotPartition.
   absl::flat_hash_map<Part, PartitionId> partition_of_ CURVEFS_GUARDED_BY(mu_);
+  std::string newest_name_ CURVEFS_GUARDED_BY(mu_);  // Of the newest snapshot that FindView has seen.
 };
 
 }  // namespace curvefs::client

@@ -226,6 +226,13 @@ Status SnapshotReader::FetchMissing(SnapshotId snapshot, std::vector<Range> rang
   return {};
 }
 
+void SnapshotReader::PrefetchInodes(SnapshotId snapshot, std::span<const InodeId> inodes) {
+  std::map<PartitionId, std::vector<Range>> partitions;  // A partition may lack the snapshot.
+  for (const InodeId inode : inodes)
+    partitions[PartitionOf(inode)].push_back(RangeOf(meta::KeyKind::kInode, inode));
+  for (auto& [partition, ranges] : partitions) (void)FetchMissing(snapshot, std::move(ranges), 0);
+}
+
 std::vector<InodeId> SnapshotReader::PredictDirectories(SnapshotId snapshot, InodeId dir) {
   const SteadyTime now = Clock::System().Steady();
   std::vector<InodeId> chosen, postponed;

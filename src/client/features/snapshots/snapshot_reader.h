@@ -56,6 +56,8 @@ class SnapshotReader {
     const View view(*this, snapshot, page_pairs);
     return read(meta::Reader(view, fs));
   }
+  // Caches up to a few thousand inodes, with one request per partition. Errors are left to their reads.
+  void PrefetchInodes(SnapshotId snapshot, std::span<const InodeId> inodes);
   // Like ReadDirOp::Evaluate, but fetches the inodes with one request per partition. During a walk, it also
   // fetches the next directories.
   Result<std::vector<meta::DirEntry>> List(SnapshotId snapshot, const meta::ReadDirOp& op);

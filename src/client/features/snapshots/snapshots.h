@@ -1,4 +1,4 @@
-// Creates, deletes, measures and compares snapshots. See ADR 0049.
+// Creates, deletes and measures snapshots. See ADR 0049.
 //
 // The *catalog* in partition 0 lists the snapshots. Clients modify it with compare-and-swap, so any number of
 // them may call these functions at once. All functions block.
@@ -50,11 +50,5 @@ struct SnapshotSpace {
 };
 Result<std::map<SnapshotId, SnapshotSpace>> MeasureSnapshots(SnapshotClient& client,
                                                              const proto::SnapshotCatalog& catalog);
-
-// Reports the paths below `top` that were added ('+'), removed ('-') or modified ('M') from one snapshot to
-// another, until `report` fails. A rename removes and adds every path below it. The removal of a path
-// precedes its addition. The cost depends on the number of changes and on the size of their directories.
-Status DiffSnapshots(SnapshotClient& client, InodeId top, SnapshotId from, SnapshotId to,
-                     const std::function<Status(char change, const std::string& path)>& report);
 
 }  // namespace curvefs::client
