@@ -9,7 +9,7 @@ import pytest
 from harness.bucket import Prefix
 from harness.cluster import METASERVERS, Cluster
 from harness.sandbox import ANY_FAILURE
-from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, full, wait_until, write_synced
+from harness.util import OPERATION_FAILED, USAGE_ERROR, describe_tree, fill_tree, full, wait_until, write_in_synced_pieces, write_synced
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/disaster-recovery.md").read_text()
 
@@ -192,9 +192,13 @@ def test_the_whole_cluster(box, site, s3):
 @pytest.mark.long
 def test_the_bucket(site, s3):
     (enable, _), (promote,) = site.runbook("Prepare"), site.runbook("The bucket")
+    write_in_synced_pieces(site.project / "fragments", os.urandom(4 << 20), 1 << 18)
+    site.expected = describe_tree(site.project)
     enable()
-    site.mount.umount()
     wait_until(lambda: site.fs.json("replica", "status", "home")["age_seconds"] is not None, "the replica is complete")
+    # The unchanged files now refer to objects that the replica lacks.
+    assert site.box.json("compact", site.mount)[0]["changed"] > 0
+    site.mount.umount()
     first = Prefix(s3, "home")
     for key in first.keys():
         del first[key]

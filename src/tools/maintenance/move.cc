@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <random>
+#include <set>
 
 #include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
@@ -93,6 +94,53 @@ Status UpdateReplicaStore(fs::BackupService& backups, client::SnapshotClient& cl
   }
 }
 
+Status ShareDataWithSnapshot(client::ClusterMeta& meta, SnapshotId snapshot, const meta::Inode& file) {
+  for (uint64_t at = 0; at < file.length;) {
+    ASSIGN_OR_RETURN(const meta::CloneReply cloned,
+                     meta.Execute(meta::CloneRangeOp{.from = file.id,
+                                                     .from_offset = at,
+                                                     .to = file.id,
+                                                     .to_offset = at,
+                                                     .len = file.length - at,
+                                                     .from_snapshot = snapshot}));
+    at += cloned.bytes;
+  }
+  return StatusOnly(
+      meta.Execute(meta::SetAttrOp{.inode = file.id, .mtime = file.mtime, .ctime = file.ctime}));
+}
+
+// Since the replica's last backup, compaction may have moved old data into objects that only the lost store
+// had. This gives each file whose data has not changed the extents that it has in that backup.
+Status UndoRecentCompaction(client::ClusterMeta& meta, client::SnapshotClient& client, uint64_t replica_id) {
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client));
+  const auto complete = fs::BackupsIn(catalog, replica_id);
+  if (complete.empty()) return {};
+  const SnapshotId backup(complete.back()->id());
+  std::set<InodeId> files;
+  ASSIGN_OR_RETURN(const std::vector<PartitionId> partitions, client.ListPartitions());
+  for (const PartitionId partition : partitions) {
+    RETURN_IF_ERROR(client::ForEachChangedKey(client, partition, {backup}, [&](std::string_view raw) {
+      if (meta::ParsedKey key; meta::ParseKey(raw, &key) && key.kind == meta::KeyKind::kChunk)
+        files.insert(key.inode);
+      return Status();
+    }));
+  }
+  client::SnapshotReader reader(client);
+  for (const InodeId id : files) {
+    const auto undo = [&]() -> Status {
+      ASSIGN_OR_RETURN(const meta::Inode saved,
+                       reader.Read(backup, [&](const meta::Reader& r) { return r.GetInode(id); }));
+      ASSIGN_OR_RETURN(const meta::Inode live, meta.GetInode(id));
+      const bool unchanged = live.nlink > 0 && live.version == saved.version && live.length == saved.length;
+      return unchanged ? ShareDataWithSnapshot(meta, backup, live) : Status();
+    };
+    // The file may be newer than the backup, deleted, or immutable. fsck reports what still lacks data.
+    if (const Status s = undo(); s != Code::kNotFound && s != Code::kStale && s != Code::kNotPermitted)
+      RETURN_IF_ERROR(s);
+  }
+  return meta.Sync();
+}
+
 // Gives the file system the snapshots that a restore from the replica would have. The next backup is full.
 Status AdoptReplicaBackups(client::SnapshotClient& client, const proto::ReplicaInfo& replica) {
   RETURN_IF_ERROR(client::UpdateCatalog(client, [&](proto::SnapshotCatalog& catalog) {
@@ -165,6 +213,7 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
     ASSIGN_OR_RETURN(const auto settings, backup_options.read_settings());
     ASSIGN_OR_RETURN(const fs::OpenedObjects replica, backup_options.open_replica(settings.stored));
     RETURN_IF_ERROR(replica.writable);
+    RETURN_IF_ERROR(UndoRecentCompaction(*meta, snapshots, fs.replica().id()));
   } else {
     ASSIGN_OR_RETURN(auto generation, OpenGeneration(cluster, fs, access.token));
     ASSIGN_OR_RETURN(const fs::OpenedObjects old,
