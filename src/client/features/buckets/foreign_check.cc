@@ -154,7 +154,9 @@ Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets,
     if (std::ranges::all_of(problem.files, [&](InodeId file) { return deleted.contains(file); })) continue;
     if (problem.is_missing()) {
       backup.missing_extents += problem.extents;
-      if (example.empty()) example = "; " + problem.status.message();
+      // Naming an imported object must not suggest that the file system's own objects are complete.
+      if (example.empty() && own.extents + own.snapshot_extents == 0)
+        example = "; " + problem.status.message();
     } else {
       backup.missing = problem.status;
     }
