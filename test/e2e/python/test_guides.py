@@ -20,7 +20,8 @@ def code_of(page, language):
 def test_python_guide_prints_what_its_comments_say(box, cluster):
     cluster.create_fs(box, name="demo")
     code = code_of("python.md", "python")
-    output = box.run(sys.executable, "-c", code, env=cluster.env).stdout
+    # Arrow's threads can abort an interpreter that exits right after a scan of Python files (apache/arrow issue 34314).
+    output = box.run(sys.executable, "-c", code + "\nimport time; time.sleep(1)", env=cluster.env).stdout
     assert output.splitlines() == re.findall(r"print\(.* # (.*)", code) != []
 
 
