@@ -5,6 +5,7 @@
 
 #include "client/assembly/support_test.h"
 #include "client/commands/control_commands.h"
+#include "client/features/snapshots/snapshot_meta.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"
 #include "test/support/sim_disk.h"
@@ -192,6 +193,23 @@ TEST_F(RollbackTest, DoesNotRemoveDataThatIsWrittenMeanwhile) {
   ASSERT_EQ(StatusOnly(result).code(), Code::kBusy);
   EXPECT_TRUE(result.error().message().starts_with("/file was modified during the rollback"));
   EXPECT_TRUE(Describe(top_)["file"].ends_with("newer"));
+}
+
+TEST_F(RollbackTest, WorksAfterViewsHaveUsedAllOfTheirInodeNumbers) {
+  WriteFile(top_, "file", "old");
+  TakeSnapshot("s");
+  WriteFile(top_, "file", "new");
+  client::SnapshotMeta& meta = fs_->snapshot_meta();
+  const InodeId view = meta.FindView(top_).value().id;
+  for (uint64_t dir = 1; dir <= 1 << 19; ++dir) (void)meta.Present(SnapshotId(1'000), top_, InodeId(dir));
+
+  EXPECT_EQ(StatusOnly(meta.Lookup(view, "s")).code(), Code::kNoMemory);
+  const auto root = meta.Lookup(kSnapshotsDirectory, "s");
+  ASSERT_TRUE(root) << root.error().ToString();
+  EXPECT_TRUE(meta.Lookup(root->id, "top"));
+  EXPECT_TRUE(Send({"snapshot_rollback",
+                    {{"inode", top_.value}, {"name", Base64Encode("s")}, {"entry", Base64Encode("file")}}}));
+  EXPECT_TRUE(Describe(top_)["file"].ends_with("old"));
 }
 
 }  // namespace

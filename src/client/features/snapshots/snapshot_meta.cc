@@ -9,8 +9,9 @@
 namespace curvefs::client {
 namespace {
 
-// The calls in progress can add more, for which the range of partition ids has ample space.
-constexpr size_t kMaxSnapshotParts = 1 << 19;
+// Any user can add parts by listing the views of many directories. The views stop at the lower limit, so that
+// /.snapshots remains usable. The calls in progress can add more, for which the partition ids have space.
+constexpr size_t kMaxPartsForViews = 1 << 19, kMaxParts = 1 << 20;
 // The id of a view is that of its directory in this snapshot, which cannot exist.
 constexpr SnapshotId kViewSnapshot{UINT32_MAX};
 
@@ -198,8 +199,9 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
   } else {
     if (IsTrashInode(op.routing_inode())) return trash_.Read(op);
     if (std::is_same_v<Op, meta::LookupOp> || std::is_same_v<Op, meta::ReadDirOp>) {
+      const Origin at = OriginOf(op.routing_inode()).value_or(Origin());
       const MutexLock lock(mu_);
-      if (parts_.size() >= kMaxSnapshotParts)
+      if (parts_.size() >= (at.top || at.snapshot == kViewSnapshot ? kMaxPartsForViews : kMaxParts))
         return Fail(Code::kNoMemory, "this mount has no inode numbers left for snapshots; mount it again");
     }
     if (op.routing_inode() == kSnapshotsDirectory) return ReadSnapshotsDirectory(op, InodeId());
