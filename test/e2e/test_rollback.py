@@ -303,11 +303,21 @@ def test_user_clones_only_what_it_owns_and_can_reach(box, standalone, as_guest):
     assert b"may not reach" in box.call_as_user(GUEST, send)
     file = home / "tree/d2/small"
     for change in (lambda: os.chown(file, 0, GUEST), lambda: os.chown(file, GUEST, 0),
-                   lambda: os.chown(file, GUEST, GUEST) or os.setxattr(file, "security.capability", b"\1\0\0\2" + bytes(16))):
+                   lambda: os.chown(file, GUEST, GUEST) or os.setxattr(file, "security.capability", b"\1\0\0\2" + bytes(16)),
+                   lambda: os.removexattr(file, "security.capability") or os.setxattr(file.parent, "trusted.label", b"x")):
         change()
         as_guest("clone", home / "tree", home / "copy", code=OPERATION_FAILED, says="only root")
     assert sorted(os.listdir(home)) == ["live", "old", "tree"]
     as_guest("snapshot", "rollback", home, "s", code=OPERATION_FAILED, says="only root")
+
+
+def test_clone_leaves_nothing_in_an_append_only_directory(box, standalone):
+    mount = standalone.mount()
+    write_synced(mount / "file", b"data")
+    (mount / "log").mkdir()
+    box.run("chattr", "+a", mount / "log")
+    box.curvefs("clone", mount / "file", mount / "log/copy", code=OPERATION_FAILED, says="append-only")
+    assert os.listdir(mount / "log") == []
 
 
 def test_du_lists_the_largest_directories(box, fs, as_guest):

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <ctime>
+#include <ranges>
 
 #include "client/assembly/file_system.h"
 #include "client/commands/control_commands.h"
@@ -142,13 +143,16 @@ Status CheckUserMayCopy(client::MetaClient& meta, const vfs::Identity& user, con
                     inode.uid, inode.gid)};
   bool privileged = S_ISCHR(inode.mode) || S_ISBLK(inode.mode);
   if ((inode.flags & meta::kHasXattrs) != 0) {
-    const auto capability = meta.Execute(meta::GetXattrOp{inode.id, client::kCapabilityXattr});
-    if (!capability && capability.error().code() != Code::kNoAttribute) return capability.error();
-    privileged |= capability.has_value();
+    ASSIGN_OR_RETURN(const std::string names, meta.Execute(meta::ListXattrsOp{inode.id}));
+    for (const auto part : names | std::views::split('\0')) {
+      const std::string_view name(part.begin(), part.end());
+      privileged |= name.starts_with("security.") || name.starts_with("trusted.");
+    }
   }
   if (!privileged) return {};
-  return {Code::kAccessDenied,
-          "the source has a device or a file with capabilities, which only root can clone"};
+  return {
+      Code::kAccessDenied,
+      "the source has a device, or an attribute named security.* or trusted.*, which only root can clone"};
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 
 #include "client/features/snapshots/entry_copier.h"
 #include "common/base/log.h"
+#include "meta/model/ops/protection.h"
 
 namespace curvefs::fs {
 namespace {
@@ -134,6 +135,10 @@ Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& c
                            const std::function<Status(uint64_t)>& progress) {
   if (source == kSnapshotsDirectory || meta.IsView(source))
     return Fail(Code::kInvalid, "give one snapshot, not the directory of all");
+  ASSIGN_OR_RETURN(const meta::Inode dir, meta.GetInode(parent));
+  // An incomplete copy could not be removed, and a complete one could not be renamed.
+  if (!meta::CheckUnprotected(dir).ok())
+    return Fail(Code::kNotPermitted, "the directory of the target is immutable or append-only");
   RETURN_IF_ERROR(vfs.SyncFs());
   const uint64_t losses = vfs.CountLosses();
   TreeCloner cloner(meta, client, vfs.admin().data(), check, progress);

@@ -17,7 +17,8 @@ using InodeCheck = std::function<Status(const meta::Inode&)>;
 // not. A live source is not copied as of one instant. Imported data is copied into the data store.
 //
 // `check` may be null. `progress` receives the number of entries so far, one call at a time. If either of
-// them or the copy fails, what has been copied is removed again.
+// them or the copy fails, what has been copied is removed again. Returns kNotPermitted if `parent` is
+// immutable or append-only.
 Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& client, vfs::Vfs& vfs,
                            InodeId source, InodeId parent, const std::string& name, const InodeCheck& check,
                            const std::function<Status(uint64_t)>& progress);
