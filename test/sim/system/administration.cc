@@ -320,6 +320,8 @@ void StartClusterCommands(System& system) {
   add("retirement", [](admin::Cluster& cluster) {
     const std::string id = os::OneOf({"1", "4"});
     const Status retired = StatusOnly(admin::SetMetaserverRetired(cluster, id, true));
+    // The metaserver may not have joined yet.
+    if (retired == Code::kNotFound && scenario().Enables("late_servers", 5)) return Status();
     os::Sleep(os::Between(5s, 40s));
     while (!admin::SetMetaserverRetired(cluster, id, false)) os::Sleep(1s);
     return retired;
