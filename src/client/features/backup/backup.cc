@@ -182,7 +182,8 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
   std::set<const Archive*> needed;
   for (const uint64_t id : retained)
     std::ranges::copy(FindChain(archives, id), std::inserter(needed, needed.end()));
-  for (const Archive& archive : archives) {
+  // Deltas go before their bases, so an interruption leaves no backup that seems to be damaged.
+  for (const Archive& archive : archives | std::views::reverse) {
     const bool in_progress = !archive.has_manifest() && with_snapshot.contains(archive.id);
     if (archive.id <= newest.backup_id() && !needed.contains(&archive) && !in_progress)
       RETURN_IF_ERROR(DeleteArchive(site.store, archive));

@@ -30,6 +30,13 @@ class ManifestStore final : public store::ForwardingStore {
     return inner_->Put(name, data);
   }
 
+  Status DeleteMany(std::span<const store::ObjectName> names) override {
+    if (deletions_left == 0) return Code::kUnavailable;
+    --deletions_left;
+    return inner_->DeleteMany(names);
+  }
+
+  uint64_t deletions_left = UINT64_MAX;
   // Runs once, before the next manifest is stored. An error fails the request; `put` still stores it.
   std::function<Status(std::function<void()> put)> on_manifest;
 };
@@ -347,6 +354,24 @@ TEST_F(ReplicaTest, RetainsTheObjectsOfItsBackupsAndNoOthers) {
   }
   EXPECT_EQ(copier_.missing_objects(), 0u);
   EXPECT_GT(swept, 10u);
+}
+
+TEST_F(ReplicaTest, InterruptedExpiryLeavesNoDeltaWithoutItsBase) {
+  uint64_t interruptions = 0;
+  for (const Duration end = client_.now + 30h; client_.now < end;) {
+    ChangeSomething();
+    client_.now += 1min * (1 + random_() % 40);
+    ASSERT_TRUE(Create());
+    ASSERT_TRUE(MergeBackups(site_, silent_).ok());
+    for (store_.deletions_left = 2; !ExpireBackups(site_).ok(); store_.deletions_left = 2) {
+      ++interruptions;
+      for (const auto backups = ListBackups(store_).value(); const ListedBackup& backup : backups)
+        ASSERT_NE(StatusOnly(backup.manifest).code(), Code::kCorrupt) << backup.id;
+    }
+    store_.deletions_left = UINT64_MAX;
+    ASSERT_TRUE(client::PurgeSnapshots(client_).ok());
+  }
+  EXPECT_GT(interruptions, 5u);
 }
 
 TEST_F(ReplicaTest, ContinuesWithoutCopyingAnObjectTwice) {
