@@ -331,6 +331,31 @@ def test_watched_file_stays_coherent_under_a_delegation(box, views):
 
 
 @pytest.mark.long
+def test_watch_of_an_idle_tenant_survives(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    with fs.mount() as admin:
+        for name in "home", "a", "b", "c":
+            (admin / name).mkdir()
+        remote = next(name for name in "abc" if partition_of(admin / name) != 0)
+        (admin / remote).rename(admin / "home/dir")
+    theirs = fs.mount("--token-file", fs.create_token("all")[1]) / "home/dir"
+    tenant = fs.mount("--token-file", fs.create_token("tenant", "--subdir", "/home")[1])
+    write_synced(theirs / "f", b"0")
+    with opened(tenant / "dir/f", os.O_RDONLY) as fd, mmap.mmap(fd, 1, prot=mmap.PROT_READ) as mapping, \
+            opened(theirs / "f", os.O_WRONLY) as writer:
+        time.sleep(0.2)  # The mount reports the file after a delay.
+        with system.frozen(tenant.pid):
+            time.sleep(2.5)  # The copyset of the file forgets which directory the token is for.
+            os.pwrite(writer, b"1", 0)
+            os.fsync(writer)
+        wait_until(lambda: mapping[:] == b"1", "the stale page is dropped")
+        for data in b"2", b"3":
+            os.pwrite(writer, data, 0)
+            os.fsync(writer)
+            wait_until(lambda: mapping[:] == data, "the stale page is dropped")
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("event", ["leader", "upgrade", "frozen"])
 def test_watch_of_an_open_file_survives(box, event):
     servers = MetaserverGroup(box)

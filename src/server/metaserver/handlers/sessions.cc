@@ -48,19 +48,13 @@ Result<meta::Inode> MayOpen(const MetaTarget& target, const meta::Reader& reader
   return Fail(Code::kNotFound);
 }
 
-// Watches a file that the session has open. Returns its state, or nullopt if it cannot be watched.
+// Watches a file that the session has open. Returns its state, or nullopt if it cannot be watched. A token
+// covers an open file wherever it moves, and the watch ends with the close, so notices need no check.
 std::optional<meta::Inode> WatchFile(const MetaTarget& target, uint64_t session, InodeId id) {
   if (!target.link || !target.copyset->session_table().HasOpen(session, {target.fs, id})) return std::nullopt;
-  // The file can be moved out of the directory of the token at any time.
-  const auto may_access = [target, session](InodeId file) {
-    if (!target.subdir) return true;
-    proto::GetXattrRequest probe;
-    probe.set_inode_id(file.value);
-    return Confine(target, target.copyset->AppliedState(target.fs), session, &probe).has_value();
-  };
   const Result<meta::Inode> file = target.copyset->AppliedState(target.fs).GetInode(id);
-  if (!file || !file->is_file() || !may_access(id)) return std::nullopt;
-  target.copyset->read_leases().Watch(target.fs, session, *file, target.link, may_access);
+  if (!file || !file->is_file()) return std::nullopt;
+  target.copyset->read_leases().Watch(target.fs, session, *file, target.link);
   return *file;
 }
 
@@ -169,15 +163,25 @@ Status DeleteInode(const MetaTarget& target, meta::Txn& txn, const proto::Delete
   return {};
 }
 
-void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesRequest> request,
-                ReplyCallback reply) {
+// The check of a tenant can need another copyset. A report of open files then waits, up to `waits` times. So
+// does the acknowledgment that follows it, or the recalling mutation would miss the files and their watches.
+void ApplyDropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesRequest> request,
+                     ReplyCallback reply, int waits) {
   if (!target.group->leads()) return reply(FailureOf(target, Code::kNotLeader));
   // A client opens an inode without a request only if it has a lease on it, so the lease limit bounds this
   // list.
   constexpr int kLimit = LeaseTable::Bounds().items_per_session;
   if (request->open_inode_id_size() > kLimit) request->mutable_open_inode_id()->Truncate(kLimit);
-  if (!CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok())
+  if (!CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok()) {
+    UsageExchange& exchange = target.copyset->exchange();
+    if (exchange.MustWait(nullptr) && waits > 0 &&
+        (request->number() != 0 || request->open_inode_id_size() > 0)) {
+      return exchange.Wait([=, reply = std::move(reply)](const Status& s) {
+        ApplyDropLeases(target, request, reply, s.ok() ? waits - 1 : 0);
+      });
+    }
     request->clear_open_inode_id();
+  }
   const uint64_t session = request->header().session_id();
   for (const uint64_t id : request->open_inode_id()) {
     if (id == 0) continue;
@@ -193,6 +197,12 @@ void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesReque
   target.copyset->read_leases().AcknowledgeRecall(session, request->number());
   if (request->await_notices()) reply = ReplyAfterNotices(target, session, std::move(reply));
   reply(proto::DropLeasesResponse().SerializeAsString());
+}
+
+void DropLeases(const MetaTarget& target, std::shared_ptr<proto::DropLeasesRequest> request,
+                ReplyCallback reply) {
+  constexpr int kMaxWaits = 16;  // Each name of the token's path can take one, and so can other wake-ups.
+  ApplyDropLeases(target, std::move(request), std::move(reply), kMaxWaits);
 }
 
 }  // namespace

@@ -71,11 +71,8 @@ void WatchTable::NoteCommitted(uint64_t writer, const File& file, SteadyTime now
   for (const uint64_t session : std::set(found->second.sessions)) {
     if (session == writer) continue;
     const Watcher& watcher = watchers_.at(session);
-    if (!watcher.send(++last_notice_, file)) {
-      Unwatch(session, file.ref);
-    } else if (!watcher.lagging) {
-      notices_[last_notice_] = {writer, session, now + kMaxWait};
-    }
+    watcher.send(++last_notice_, file);
+    if (!watcher.lagging) notices_[last_notice_] = {writer, session, now + kMaxWait};
   }
 }
 

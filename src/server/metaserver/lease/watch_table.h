@@ -29,8 +29,8 @@ class WatchTable {
     uint64_t version = 0, length = 0;
     InodeId covering;  // Its meta::CoveringDirectory.
   };
-  // Sends a notice to one session. Returns false instead if the session may no longer access the file.
-  using SendNotice = std::function<bool(uint64_t number, const File& file)>;
+  // Sends a notice to one session.
+  using SendNotice = std::function<void(uint64_t number, const File& file)>;
 
   // `file` is the committed state. `send` replaces the earlier function of the session.
   void Watch(uint64_t session, const File& file, SendNotice send);

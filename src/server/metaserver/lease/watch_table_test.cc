@@ -13,10 +13,7 @@ class WatchTableTest : public testing::Test {
   WatchTableTest() {
     for (const uint64_t session : {kWriter, kReader}) {
       table_.Watch(session, {kWatched, version_, 0, kDirectory.inode},
-                   [this, session](uint64_t number, const auto&) {
-                     notices_.emplace_back(session, number);
-                     return allowed_;
-                   });
+                   [this, session](uint64_t number, const auto&) { notices_.emplace_back(session, number); });
     }
   }
   // Returns whether the writer has to wait.
@@ -28,7 +25,6 @@ class WatchTableTest : public testing::Test {
 
   WatchTable table_;
   uint64_t version_ = 7;
-  bool allowed_ = true;
   int replies_ = 0;
   std::vector<std::pair<uint64_t, uint64_t>> notices_;
 };
@@ -57,9 +53,9 @@ TEST_F(WatchTableTest, SilentWatcherDelaysOnlyOneCommit) {
   EXPECT_EQ(replies_, 2);
 }
 
-TEST_F(WatchTableTest, SessionWithoutAccessLosesItsWatch) {
+TEST_F(WatchTableTest, WatchEndsWithTheCloseOrTheSession) {
   EXPECT_EQ(table_.WatchedByOthers(kDirectory, kWriter), std::vector{kWatched.inode});
-  allowed_ = false;
+  table_.Unwatch(kReader, kWatched);
   EXPECT_FALSE(Commit());
   EXPECT_TRUE(table_.WatchedByOthers(kDirectory, kWriter).empty());
   EXPECT_EQ(table_.WatchedByOthers(kWatched, kReader), std::vector{kWatched.inode});

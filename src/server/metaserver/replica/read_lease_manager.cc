@@ -113,18 +113,15 @@ void ReadLeaseManager::FenceSession(uint64_t session) {
 }
 
 void ReadLeaseManager::Watch(FsId fs, uint64_t session, const meta::Inode& file,
-                             std::shared_ptr<ClientLink> link, std::function<bool(InodeId)> may_access) {
+                             std::shared_ptr<ClientLink> link) {
   if (!tracking_after_) tracking_after_ = proposals_.last_number();
-  auto send = [this, session, link = std::move(link), may_access = std::move(may_access)](
-                  uint64_t number, const WatchTable::File& changed) {
-    if (!may_access(changed.ref.inode)) return false;
+  auto send = [this, session, link = std::move(link)](uint64_t number, const WatchTable::File& changed) {
     proto::LeaseRecall message = NewMessage(session);
     message.set_notice(number);
     message.mutable_changed_file()->set_inode_id(changed.ref.inode.value);
     message.mutable_changed_file()->set_version(changed.version);
     message.mutable_changed_file()->set_length(changed.length);
     link->Send(proto::kLeaseRecallFrame, message.SerializeAsString());
-    return true;
   };
   watches_.Watch(session, WatchedStateOf(fs, file), std::move(send));
   // The holder of a delegation learns only from its grant which files are watched.

@@ -89,9 +89,7 @@ class ReadLeaseManager {
   }
 
   // Makes the session a watcher of `file`, which is its committed state, and sends the notices on `link`.
-  // `may_access` returns whether the session's token still covers a file.
-  void Watch(FsId fs, uint64_t session, const meta::Inode& file, std::shared_ptr<ClientLink> link,
-             std::function<bool(InodeId)> may_access);
+  void Watch(FsId fs, uint64_t session, const meta::Inode& file, std::shared_ptr<ClientLink> link);
   WatchTable& watches() { return watches_; }
 
   // Recalls the leases of other sessions that conflict with `writes`. Returns 0 if the batch may be
