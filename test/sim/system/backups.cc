@@ -162,7 +162,10 @@ System::Interval TimeOf(const System& system, const proto::BackupManifest& manif
       known != system.backups.end() && manifest.replica_retention_s() == 0)
     return known->second;
   const os::Time created = Duration(manifest.created_ns()) - os::kWallClockAtStart;
-  return {scenario().wrong_clocks() ? 0s : std::max<os::Time>(created - 2s, 0s), os::Now()};
+  // While the servers are down, that estimate drifts by up to 5 %.
+  const bool drifts = scenario().Enables("clock_drift", 2) && scenario().server_faults();
+  const Duration error = 2s + (drifts ? created / 20 : 0s);
+  return {scenario().wrong_clocks() ? 0s : std::max<os::Time>(created - error, 0s), os::Now()};
 }
 
 void CheckBackupsIn(System& system, const fs::ObjectsOptions& store) {
@@ -192,6 +195,11 @@ void CheckBackupsIn(System& system, const fs::ObjectsOptions& store) {
     if (const Status& missing = backup.verified.missing; !missing.ok() && !IsUnversioned(missing.message())) {
       // A drill adds the objects that were uploaded late only to the replica's newest backup.
       if (is_replica ? !newest && scenario().writeback() : System::lost_pending_uploads) continue;
+      // An expired backup stays in the list until there is a new one.
+      if (is_replica && !newest &&
+          os::Now() - TimeOf(system, *(&listed + 1)->manifest).begin >
+              listed.manifest->replica_retention_s() * 1s)
+        continue;
       os::Abort("a backup lacks data: " + missing.message());
     }
     const System::Interval taken = is_replica && newest ? System::Interval{system.replicated_at, os::Now()}
