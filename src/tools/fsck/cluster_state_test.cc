@@ -246,5 +246,28 @@ TEST_F(ClusterStateTest, ReportsMissingObjectOnlyIfStillReferenced) {
   EXPECT_TRUE(checker.leaked().empty());
 }
 
+TEST_F(ClusterStateTest, LentObjectMustExistOnlyWhileTheBorrowerUsesIt) {
+  meta::Partitions all(fs_);
+  const InodeId dir = MakeRemoteDir(all, kFar, "far");
+  const auto file = all.Mutate(
+      kFar, [&](Txn& t) { return meta::Create(t, {.parent = dir, .name = "copy", .mode = S_IFREG | 0644}); });
+  ASSERT_TRUE(file);
+  meta::ChunkRecord extent{
+      .len = 10, .object_id = ObjectId(9), .object_inode = InodeId(7), .object_size = 10};
+  all.Of(kRoot).map[meta::LoanKey(fs_.fs, kRoot, ObjectId(5))] = meta::EncodeChunk(InodeId(), extent);
+  EXPECT_FALSE(Errors(*MergePartitions(all)).contains("missing-object"));
+
+  extent.loan = ObjectId(5);
+  const auto borrow = [&](Txn& t) {
+    meta::Inode inode = *file;
+    inode.length = extent.len;
+    t.AddChunk(&inode, extent, 1);
+    t.PutInode(inode);
+    return Status();
+  };
+  ASSERT_TRUE(all.Mutate(kFar, borrow).ok());
+  EXPECT_TRUE(Errors(*MergePartitions(all)).contains("missing-object"));
+}
+
 }  // namespace
 }  // namespace curvefs::tools

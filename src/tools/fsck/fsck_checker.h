@@ -78,6 +78,7 @@ class Checker {
     bool retained = false;            // The object is freed, but not queued, because a snapshot may have it.
     uint64_t versions = 0, pins = 0;  // The saved extents that reference the object, and the stored count.
     bool shared = false;              // The object is a pack, with a record of the files that share it.
+    uint64_t unused_loans = 0;        // Those of `uses` that are loans to which no extent refers.
 
     bool needed() const { return uses > 0 || versions > 0; }
   };
@@ -85,6 +86,7 @@ class Checker {
   struct LoanFacts {
     ObjectFacts counts;                    // The borrower counts references as for an object.
     std::optional<PartitionId> lender;     // The partition that has the record of the loan.
+    ObjectId object;                       // The object in that record.
     std::optional<meta::ChunkRecord> use;  // One of the borrower's records.
   };
   // What is verified for each object: its existence, also its size, or also its checksums.

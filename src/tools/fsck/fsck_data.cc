@@ -72,6 +72,8 @@ void Checker::CheckLoans() {
     const ObjectId id(number);
     loan.counts.name.object_id = id;
     CheckRefs(loan.counts);
+    if (const auto object = object_facts_.find(loan.object.value); object != object_facts_.end())
+      object->second.unused_loans += loan.lender && !loan.counts.needed();
     if (loan.lender && !loan.counts.needed() && !loan.counts.freed) {
       ++unused;
       Drop(meta::LoanKey(fs_, *loan.lender, id));
@@ -132,7 +134,8 @@ Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
 Status Checker::VerifyObjects() {
   std::pmr::vector<const ObjectFacts*> used(&scratch_);
   for (const auto& [object_id, object] : object_facts_) {
-    if (object.needed()) used.push_back(&object);
+    // A backup does not retain the object of an unused loan, so a restored file system can lack it.
+    if (object.uses > object.unused_loans || object.versions > 0) used.push_back(&object);
   }
   std::ranges::sort(used, {}, [](const ObjectFacts* o) { return o->name; });
   std::atomic<size_t> next{0};

@@ -161,6 +161,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       const auto record = meta::DecodeChunk(InodeId(), 0, value);
       if (!record || !record->in_object()) return malformed("loan");
       loans_[key.object_id.value].lender = key.partition;
+      loans_[key.object_id.value].object = record->object_id;
       return CountObjectUse(*record, key.partition, record->object_inode);
     }
     case KeyKind::kSpace: {
