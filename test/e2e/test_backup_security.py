@@ -110,8 +110,9 @@ def test_new_key_replaces_the_earlier_backups(box, cluster, scale):
     assert key in created.stderr and key not in created.stdout
     cluster.wait_for_finding("backups", object=fs.name, cause="not protected")
     mount = fs.mount("--token-file", box / "token")
-    wait_until(lambda: plain not in backup_ids(mount), "the unprotected backup is deleted")
-    (first,) = backup_ids(mount)
+    # The mount and the maintenance service can each have started a scheduled backup, before or after the new key.
+    wait_until(lambda: min(backup_ids(mount), default=0) > plain, "the unprotected backups are deleted")
+    first = max(backup_ids(mount))
     if scale(False, True):
         assert fs.curvefs("fs", "recovery-key", "replace", fs.name, "--yes").stdout != key
         wait_until(lambda: box.json("backup", "create", mount) and first not in backup_ids(mount),
