@@ -196,7 +196,9 @@ bool Round::MayShrink(const CopysetView& copyset, uint64_t without) const {
   for (const Member& member : copyset.members) {
     if (member.replica == without) continue;
     zones.insert(ZoneOf(member));
-    working += !member.failed && view_.IsOnline(member.replica);
+    // A replica that was never created is marked as failed only after a delay.
+    working += !member.failed && view_.IsOnline(member.replica) &&
+               std::ranges::count(copyset.present, member.replica) > 0;
   }
   // A metaserver that is only down or new will take the replica later.
   return 2 * working > copyset.members.size() - 1 &&

@@ -473,6 +473,21 @@ TEST(Schedule, ContinuesGrowthWhenLearnerOfEarlierOperatorJoinsAtTheTarget) {
   EXPECT_NE(next_target(), target);
 }
 
+TEST(Schedule, DoesNotShrinkToAVoterThatWasNeverCreated) {
+  Schedule schedule({});
+  ClusterView view;
+  for (uint32_t id = 1; id <= 3; ++id)
+    view.metaservers[id] = {id, id, 1, Health::kOnline, true, false, false};
+  view.metaservers[3].retired = view.metaservers[3].leaving = true;
+  view.copysets[7] = {.id = 7, .pool = 1, .members = {{1}, {2}, {3}}, .leader = 2, .present = {2, 3}};
+  schedule.Tick(view, {}, [] { return 2; });
+  EXPECT_FALSE(schedule.operators().contains(7));
+  view.copysets[7].present.push_back(1);
+  schedule.Tick(view, {}, [] { return 2; });
+  ASSERT_TRUE(schedule.operators().contains(7));
+  EXPECT_EQ(schedule.operators().at(7).remove, 3u);
+}
+
 TEST(Schedule, AbandonsOperatorAfterTimeoutAndRetriesLater) {
   ScheduleOptions options;
   Schedule schedule(options);
