@@ -4,6 +4,7 @@ import errno
 import os
 import re
 import signal
+import subprocess
 
 import pytest
 
@@ -151,6 +152,14 @@ def test_command_rejects_path_outside_a_mount(box, command):
 def test_umount_fails_while_a_file_is_open(box, mount):
     with open(mount / "file", "wb"):
         box.curvefs("umount", mount, code=OPERATION_FAILED, says="in use by")
+
+
+def test_umount_succeeds_right_after_a_command_was_interrupted(box, mount):
+    trace = box.spawn(box.program("curvefs"), "trace", mount, stderr=subprocess.PIPE)
+    assert "tracing" in trace.stderr.readline()
+    trace.terminate()
+    trace.wait()
+    mount.umount()
 
 
 def test_umount_waits_for_the_process_and_releases_the_lock(box, standalone, mount):

@@ -42,9 +42,25 @@ Status DetachWithFusermount(const std::string& mount_point, bool lazy) {
 
 Status DetachMountPoint(const std::string& mount_point, const UnmountOptions& options) {
   const int flags = UMOUNT_NOFOLLOW | (options.lazy ? MNT_DETACH : 0) | (options.force ? MNT_FORCE : 0);
-  if (::umount2(mount_point.c_str(), flags) == 0) return {};
-  if (errno == EPERM) return DetachWithFusermount(mount_point, options.lazy);
-  if (errno != EBUSY) return FromErrno(errno, "unmount " + mount_point);
+  // A killed process holds the mount until its last request has been answered. After Ctrl-C, so does the
+  // child of a command such as `curvefs trace`.
+  const SteadyTime deadline = Clock::System().Steady() + std::chrono::seconds(2);
+  const auto pause = [&] {
+    std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    return Clock::System().Steady() < deadline;
+  };
+  int error = 0;
+  do {
+    error = ::umount2(mount_point.c_str(), flags) == 0 ? 0 : errno;
+  } while (error == EBUSY && pause());
+  if (error == 0) return {};
+  if (error == EPERM) {
+    // fusermount3 prints each failure, so it gets only one attempt.
+    while (!options.lazy && !fs::ProcessesUsing(mount_point, 1).empty() && pause()) {
+    }
+    return DetachWithFusermount(mount_point, options.lazy);
+  }
+  if (error != EBUSY) return FromErrno(error, "unmount " + mount_point);
   const auto users = fs::ProcessesUsing(mount_point, 5);
   return {Code::kBusy,
           fmt::format("{} is in use{}{}; stop the processes that use it, or detach it with --lazy",
