@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Measures snapshots, clones, backups and restores. Needs root and /dev/fuse, and etcd for a cluster."""
 import argparse
+import base64
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -208,11 +210,60 @@ def measure_snapshots():
     report("Rollback of 100 changes", f"{statistics.median(seconds):.2f} s")
 
 
-PARTS = {"snapshots": measure_snapshots, "backups": measure_backups}
+def measure_directories():
+    (root, _), (plain, _) = mount("bench"), mount("plain")
+    tree = root / "tree"
+    for path in tree, plain:
+        write_tree(path / "seed")
+    clone_seed(tree)
+    homes = [root / f"home/{i // 100}/{i % 100}" for i in range(options.directories)]
+    for home in homes:
+        home.mkdir(parents=True)
+
+    inodes, mounts = [home.stat().st_ino for home in homes], [root]
+    for i in range(0 if options.standalone else 9):  # A mount runs at most eight commands at a time.
+        mounts.append(Path(tempfile.mkdtemp(dir=base)))
+        curvefs("mount", "bench", mounts[-1])
+        cleanup.callback(curvefs, "umount", mounts[-1])
+    threads = 5 * len(mounts)
+
+    def create(thread, name):
+        """Starting the command 300,000 times would take most of the time, so this sends its request."""
+        for inode in inodes[thread::threads]:
+            arguments = {"inode": inode, "name": base64.b64encode(name.encode()).decode()}
+            with open(mounts[thread // 5] / ".curvefs.control", "r+b", buffering=0) as control:
+                control.write(json.dumps({"command": "snapshot_create", "arguments": arguments}).encode() + b"\n")
+                assert b'"result"' in (reply := control.read()), reply
+
+    start = time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor(threads) as pool:
+        for i in range(30):
+            for home in homes[i::30]:
+                (home / "file").write_bytes(b"x" * 100)
+            list(pool.map(create, range(threads), itertools.repeat(f"s{i}")))
+    report(f"Taking 30 snapshots of each of {len(homes):,} directories", f"{30 * len(homes) / (time.monotonic() - start):,.0f} per second")
+    measure_creation(tree, options.files)
+    ratios, seconds = [], []
+    for i in range(5):
+        curvefs("snapshot", "create", tree, f"round{i}")
+        ratios.append(rewrite_tree(plain / "seed") / rewrite_tree(tree / "seed"))
+        curvefs("snapshot", "create", tree, f"good{i}")
+        change_files(tree)
+        seconds.append(timed("snapshot", "rollback", tree, f"good{i}"))
+    report("Rewriting files, relative to a file system without snapshots", f"{statistics.median(ratios):.2f}")
+    report("Rollback of 100 changes", f"{statistics.median(seconds):.2f} s")
+    for i in range(10):
+        curvefs("clone", plain / "seed", plain / f"copy{i}")
+    seconds = timed("rm", "-r", *plain.glob("copy*"))
+    report("`rm -r`", f"{10 * SEED_DIRECTORIES * FILES_PER_DIRECTORY / seconds:,.0f} files/s")
+
+
+PARTS = {"snapshots": measure_snapshots, "directories": measure_directories, "backups": measure_backups}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("part", choices=PARTS)
 parser.add_argument("--deltas", type=int, default=1440, help="the number of deltas that the restore applies")
 parser.add_argument("--files", type=int, default=1_000_000, help="the number of files, each of 100 bytes")
+parser.add_argument("--directories", type=int, default=10_000, help="the number of directories with 30 snapshots")
 parser.add_argument("--standalone", action="store_true")
 parser.add_argument("--partitions", type=int, default=1)
 parser.add_argument("--curvefs", default=Path(__file__).resolve().parent.parent / "build/release/curvefs")

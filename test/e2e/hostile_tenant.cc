@@ -47,7 +47,8 @@ constexpr const char* kMustBeAccepted[] = {
     "Create", "Link", "Unlink", "RemoveDirectory", "Rename", "UpdateInode", "SetXattr", "AppendChunks",
     "ReplaceChunks", "CloneRange", "CloneEntries", "CreateInode", "CreateDentry", "SetQuota", "SetLock",
     "OpenInode", "ReadSnapshot", "AcquireDelegation", "ReadDelegated", "ApplyOperations/Create",
-    "RunTransaction/Create", "RunTransaction/Link", "RunTransaction/Rename"};
+    "RunTransaction/Create", "RunTransaction/Link", "RunTransaction/Rename", "RecallDelegations", "TakeCut",
+    "UpdateDirectoryCatalog", "RemoveEntries"};
 // clang-format on
 
 [[noreturn]] void Die(const std::string& message) {
@@ -278,6 +279,13 @@ class HostileTenant {
     if (const auto* r = As<proto::OpenSessionResponse>(response))
       at.spare_sessions.push_back(r->session_id());
     if (const auto* r = As<proto::AllocateObjectIdsResponse>(response)) at.next_object = r->chunk_id();
+    if (const auto* r = As<proto::TakeCutResponse>(response)) {
+      cut_ = r->snapshot_id();
+      random_.Numbers("snapshot_id", {0, 0, 1, cut_, cut_, cut_ - 1});
+      for (int i = 0; i < 4; ++i) SendRandom(kUpdateDirectoryCatalog, AnyEntry(true));
+    }
+    if (const auto* r = As<proto::ReadSnapshotResponse>(response); r != nullptr && !r->proof().empty())
+      proof_ = r->proof(0);
     if (const auto* r = As<proto::ReadDirResponse>(response)) {
       for (const proto::Dentry& d : r->dentry()) {
         if (random_.Below(static_cast<uint64_t>(r->dentry_size())) < 6)
@@ -370,7 +378,7 @@ class HostileTenant {
     if (MethodOf(call).name.contains("Xattr"))
       random_.Texts("name",
                     {"user.a", "user.color", "system.posix_acl_default", "security.capability", AnyName()});
-    const auto kind = static_cast<meta::KeyKind>(random_.OneOf(std::string_view("IIDDCCXLJQOFHPScvs")));
+    const auto kind = static_cast<meta::KeyKind>(random_.OneOf(std::string_view("IIDDCCXLJQOFHPScvsee")));
     const std::string key = meta::InodePrefix(fs_, kind, InodeId(entry.inode));
     for (const char* field : {"key", "locked", "begin"}) random_.Texts(field, {key});
     random_.Texts("end", {kv::PrefixEnd(random_.OneIn(4) ? key.substr(0, meta::kKeyHeader) : key)});
@@ -443,7 +451,24 @@ class HostileTenant {
       if (!q->file().empty()) inode = q->file(0).inode_id();
     }
     if (auto* q = As<proto::ApplyOperationsRequest>(*request)) MakePlausible(entry, q);
+    if (auto* q = As<proto::UpdateDirectoryCatalogRequest>(*request); q != nullptr && !random_.OneIn(4)) {
+      q->Clear();
+      q->set_inode_id(inode);
+      proto::Snapshot& snapshot = *(random_.OneIn(4) ? q->add_remove() : q->add_add());
+      snapshot.set_id(cut_);
+      snapshot.set_name(AnyName());
+      if (random_.OneIn(8)) random_.Corrupt(&snapshot);
+    }
+    // A real proof must be useless for any other inode.
+    if (auto* q = As<proto::CloneEntriesRequest>(*request)) {
+      for (auto& source : *q->mutable_entry()) {
+        random_.OneIn(2) ? source.clear_proof() : source.mutable_proof()->CopyFrom(proof_);
+        if (source.has_proof() && random_.OneIn(2))
+          source.mutable_proof()->set_inode_id(AnyEntry(false).inode);
+      }
+    }
     if (auto* q = As<proto::RunTransactionRequest>(*request)) {
+      q->set_source_mac(proof_.mac());
       const MetaCall nested = random_.OneIn(20) ? AnyCall() : random_.OneOf(kTransactional);
       if (!random_.OneIn(8)) q->set_reserved_inode_id(nested == kCreate || random_.OneIn(8) ? reserved_ : 0);
       if (!random_.OneIn(8)) q->clear_snapshot_id();
@@ -479,6 +504,8 @@ class HostileTenant {
   std::string token_;
   Pool own_, foreign_;
   uint64_t reserved_ = 0;  // The last inode that was reserved for a transaction.
+  uint32_t cut_ = 0;       // The last cut and the last proof that it has received.
+  proto::SubtreeProof proof_;
   uint64_t sent_ = 0, in_flight_ = 0;
   bool returns_delegations_ = true;
   std::map<std::string, Count> counts_;  // A nested operation is counted as "OUTER/INNER".

@@ -88,6 +88,7 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     box.curvefs("quota", "set", admin / "hostile", "--bytes", "1000T", "--inodes", 20_000)
     box.curvefs("quota", "set", admin / "victim", "--bytes", "1G")
     box.curvefs("snapshot", "create", admin, "before")
+    box.curvefs("snapshot", "create", admin / "victim/idle", MARKER.decode())
     token_id, token = fs.create_token("hostile", "--subdir", "/hostile")
     victim = fs.mount("--token-file", fs.create_token("victim", "--subdir", "/victim")[1])
 
@@ -95,7 +96,7 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
         root = os.stat(mount)
         return (sorted(os.listdir(mount)), root.st_mode, root.st_nlink, root.st_ctime_ns,
                 describe_tree(mount / "victim/idle"), describe_tree(mount / ".snapshots/before"),
-                sorted(describe_tree(mount / "victim")),
+                sorted(describe_tree(mount / "victim")), describe_tree(mount / f"victim/idle/.snapshots/{MARKER.decode()}"),
                 box.curvefs("trash", "list", mount / "victim/idle", "--json").stdout.replace(str(mount), ""),
                 [box.json("quota", "get", mount / name)["bytes"] for name in ("hostile", "victim")])
 
@@ -127,6 +128,7 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     assert report["errors"] == report["counts"].get("missing-object", 0), (report["counts"], damage[:20])
     read_hostile_tree(admin / "hostile")
     box.run("chattr", "-Rf", "-ia", admin / "hostile", code=None, timeout=600)  # fails for special files
+    box.curvefs("rm", "-r", "--snapshots", *(admin / "hostile").iterdir(), code=None, timeout=scale(60, 600))
     for code in None, 0:  # a file's first name cannot be removed while its next one is under a full quota
         box.run("find", admin / "hostile", "-mindepth", 1, "-delete", code=code, timeout=scale(30, 600))
     box.curvefs("snapshot", "delete", admin, "after")

@@ -299,13 +299,15 @@ def test_clones_and_snapshots_have_the_content_of_their_moment(site, controller,
         second = describe_tree(path)
         clone = use(controller.create(50 * MIB, source=volume), node=1)
         write_synced(path / "d1/large", b"later")
+        assert describe_tree(path / ".snapshots/monday") == first
+        site.box.curvefs("snapshot", "create", root / data_dir(volume)[1:] / "d1", "by-a-pod")
     controller.call("DeleteVolume", volume_id=volume)
     restored = use(controller.create(40 * MIB, source=snapshot["snapshot_id"]))
     controller.call("DeleteSnapshot", snapshot_id=snapshot["snapshot_id"])
     assert describe_tree(restored) == first and describe_tree(clone) == second
     assert (total_space(restored), total_space(clone)) == (40 * MIB, 50 * MIB)
     write_synced(restored / "d2/new", b"new")
-    assert os.listdir(root / "csi/snapshots") == []
+    assert os.listdir(root / "csi/snapshots") == [] and not (root / data_dir(volume)[1:]).parent.exists()
     assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
 
 

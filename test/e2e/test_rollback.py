@@ -9,9 +9,10 @@ import shutil
 import pytest
 
 from harness import system
-from harness.filesystem import Standalone
-from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, fill_tree, long, mode_of, opened, partition_of,
-                          raises_errno, wait_until, write_synced)
+from harness.filesystem import Standalone, acquire_delegation
+from harness.sandbox import ANY_FAILURE
+from harness.util import (GUEST, MIB, OPERATION_FAILED, describe_tree, fill_tree, fsync, long, mode_of, opened,
+                          partition_of, raises_errno, wait_until, write_synced)
 
 
 @pytest.fixture(params=["standalone", long("cluster")])
@@ -115,7 +116,7 @@ def test_view_of_a_tenant_shows_only_what_was_in_its_directory(box, cluster):
                 assert describe_tree(mount / name / "d1/.snapshots/s") == describe_tree(mount / name / "d1")
             assert not (mount / "later/.snapshots").exists() and not (mount / "later/d1/.snapshots").exists()
             box.curvefs("snapshot", "diff", mount / "later", "s", "s", code=OPERATION_FAILED, says="neither")
-            box.curvefs("snapshot", "rollback", mount / "a", "s", code=OPERATION_FAILED, says="whole file system")
+            box.curvefs("snapshot", "rollback", mount / "later", "s", code=OPERATION_FAILED, says="does not have this path")
 
 
 def test_diff_covers_one_directory_and_reports_renames(box, fs):
@@ -281,6 +282,190 @@ def test_rollback_of_random_changes_reaches_the_kernel_caches(box, fs):
     fs.fsck()
 
 
+def own_snapshots(box, directory):
+    return {row["name"]: row for row in box.json("snapshot", "list", directory) if not row.get("inherited")}
+
+
+def test_snapshots_belong_to_their_directory(box, fs):
+    mount = fs.mount()
+    other = fs.mount() if fs.env else mount
+    for name in "a", "b":
+        fill_tree(mount / name)
+    box.curvefs("snapshot", "create", mount, "all")
+    expected = describe_tree(mount / "a")
+    for name in "a", "b":
+        box.curvefs("snapshot", "create", mount / name, "s")
+    box.curvefs("snapshot", "create", other / "a", "s", code=OPERATION_FAILED, says="already exists")
+    write_synced(mount / "a/d1/small", b"inner")
+    box.curvefs("snapshot", "create", mount / "a/d1", "all")
+    assert [os.listdir(other / path / ".snapshots") for path in (".", "a", "a/d0", "a/d1")] == [
+        ["all"], ["all", "s"], ["all", "s"], ["s", "all"]]
+    assert (other / "a/d1/.snapshots/all/small").read_bytes() == b"inner" and list(own_snapshots(box, other / "a")) == ["s"]
+    box.curvefs("snapshot", "delete", mount / "a/d0", "s", code=OPERATION_FAILED, says="directory above")
+    box.curvefs("snapshot", "delete", mount / "a", "all", code=OPERATION_FAILED, says="whole file system")
+    box.curvefs("snapshot", "delete", mount / "a/d1", "all")
+    (mount / "b/d2").rename(mount / "a/moved")
+    assert os.listdir(other / "a/moved/.snapshots") == ["all"]
+
+    box.curvefs("rm", "-r", mount / "a", code=OPERATION_FAILED, says="--snapshots")
+    assert os.listdir(other / "a") == [] and describe_tree(other / "a/.snapshots/s") == expected
+    with raises_errno(errno.ENOTEMPTY):
+        (other / "a").rmdir()
+    box.curvefs("snapshot", "rollback", mount / "a", "s")
+    assert describe_tree(other / "a") == expected
+    if fs.env:
+        with fs.mount("--subdir", "/a", "--snapshot", "s") as frozen:
+            assert describe_tree(frozen.path) == expected
+    box.curvefs("rm", "-r", "--snapshots", mount / "a", mount / "b")
+    assert os.listdir(other) == []
+    box.unmount_all()
+    fs.fsck()
+
+
+def test_user_manages_the_snapshots_of_its_own_directories(box, standalone, as_guest):
+    mount = standalone.mount()
+    fill_tree(home := mount / "home")
+    box.run("chown", "-hR", f"{GUEST}:{GUEST}", home)
+    (mount / "other").mkdir(0o777)
+    box.curvefs("snapshot", "create", mount / "other", "s")
+    for path in mount.path, mount / "other":
+        for command in ("create", path, "x"), ("delete", path, "s"), ("diff", path, "s"), ("schedule", path, "--daily", 1):
+            as_guest("snapshot", *command, code=OPERATION_FAILED, says="only root")
+    expected = describe_tree(home)
+    as_guest("snapshot", "create", home, "s")
+    as_guest("rm", "-r", home / "d1")
+    assert "- /d1/small\n" in as_guest("snapshot", "diff", home, "s").stdout
+    as_guest("snapshot", "rollback", home, "s")
+    assert describe_tree(home) == expected
+
+    (home / "private").mkdir(0o700)
+    write_synced(home / "private/secret", b"")
+    for command in "diff", "rollback":
+        assert "secret" not in as_guest("snapshot", command, home, "s", code=OPERATION_FAILED, says="only root").output
+    box.curvefs("snapshot", "create", home, "with-private")
+    as_guest("rm", "-r", home / "private", code=OPERATION_FAILED)
+    shutil.rmtree(home / "private")
+    as_guest("snapshot", "rollback", home, "with-private", code=OPERATION_FAILED, says="only root")
+    as_guest("snapshot", "delete", home, "with-private")
+
+    as_guest("snapshot", "schedule", home, "--hourly", 201, code=ANY_FAILURE, says="at most 200")
+    as_guest("snapshot", "schedule", home, "--hourly", 2, "--daily", 1, says="2 hourly, 1 daily")
+    wait_until(lambda: {"hourly", "daily"} <= {name.split("-")[0] for name in os.listdir(home / ".snapshots")},
+               "the schedule is followed")
+    assert os.listdir(mount / ".snapshots") == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_tenant_pays_for_its_snapshots_and_rolls_back(box, cluster, partitions):
+    fs = cluster.create_fs(box, "--partitions", partitions)
+    with fs.mount() as admin:
+        for name in "home", "x", "y", "z", "neighbor":
+            fill_tree(admin / name)
+        for name in "xyz":
+            (admin / name).rename(admin / "home" / name)
+        write_synced(admin / "neighbor/big", os.urandom(40 * MIB))
+        box.curvefs("quota", "set", admin / "home", "--bytes", "150M")
+    home, neighbor = (fs.mount("--token-file", fs.create_token(name, "--subdir", f"/{name}")[1]) for name in ("home", "neighbor"))
+    write_synced(home / "big", os.urandom(40 * MIB))
+    expected, objects = describe_tree(home.path), fs.object_count()
+    box.curvefs("snapshot", "create", home, "s")
+    assert own_snapshots(box, neighbor) == {} and os.listdir(neighbor / ".snapshots") == []
+    for mount in home, neighbor:
+        (mount / "big").unlink()
+    (home / "x/d1").rename(home / "y/moved")
+    write_synced(home / "z/d0/packed", b"changed")
+    assert changes(box, "diff", home, "s") == [
+        ("-", "/big"), ("R", "/x/d1", "/y/moved"), *(("M", f"/z/{name}") for name in ("d0/hard", "d0/packed", "d1/hard", "d2/hard", "d3/hard"))]
+    wait_until(lambda: own_snapshots(box, home)["s"]["retained_bytes"] >= 40 * MIB, "the snapshot is measured")
+    wait_until(lambda: fs.object_count() <= objects - 9, "the neighbor's objects are deleted")
+    assert box.json("quota", "get", home)["used_bytes"] > 135 * MIB
+    with raises_errno(errno.EDQUOT):
+        write_synced(home / "new", os.urandom(30 * MIB))
+
+    shutil.rmtree(home / "z")
+    box.curvefs("snapshot", "rollback", home, "s")
+    assert describe_tree(home.path) == expected
+    for name in own_snapshots(box, home):
+        box.curvefs("snapshot", "delete", home, name)
+    assert describe_tree(home.path) == expected
+
+
+@pytest.mark.long
+def test_snapshot_of_a_directory_recalls_only_the_delegations_inside(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    admin, inside, elsewhere = fs.mount(), fs.mount(), fs.mount()
+    for name in "a", "b":
+        (admin / name / "sub").mkdir(parents=True)
+    fsync(admin)
+    os.listdir(admin / "a")
+    acquire_delegation(elsewhere / "b/sub")
+    with system.frozen(elsewhere.pid):
+        for i in range(5):
+            acquire_delegation(inside / "a/sub")
+            (inside / f"a/sub/{i}").write_bytes(b"closed")
+            box.curvefs("snapshot", "create", admin / "a", i)
+            assert (admin / f"a/.snapshots/{i}/sub/{i}").read_bytes() == b"closed"
+    fsync(elsewhere / "b/sub")
+    assert "session expired" not in elsewhere.log()
+
+
+@pytest.mark.long
+def test_maintenance_removes_the_clone_of_a_killed_mount(box, cluster):
+    fs = cluster.create_fs(box)
+    mount, observer = fs.mount(), fs.mount()
+    for i in range(300):  # Each file with several names takes requests of its own.
+        write_synced(mount / f"file{i}", b"")
+        os.renames(mount / f"file{i}", mount / f"tree/{i}/file")
+        os.link(mount / f"tree/{i}/file", mount / f"tree/{i}/link")
+    fsync(mount)
+
+    def kill_during_a_clone():
+        clone = box.spawn(box.program("curvefs"), "clone", mount / "tree", mount / "copy")
+        wait_until(lambda: os.listdir(observer) != ["tree"], "the clone begins", interval=0.001)
+        with system.frozen(mount.pid):
+            if "copy" not in os.listdir(observer):
+                mount.kill(clone)
+                return True
+        clone.wait()
+        return box.curvefs("rm", "-r", mount / "copy").code != 0
+
+    wait_until(kill_during_a_clone, "the mount is killed in time")
+    wait_until(lambda: os.listdir(observer) == ["tree"], "the incomplete clone is removed")
+
+
+def test_backup_contains_the_snapshots_of_directories(box, standalone):
+    with standalone.mount() as mount:
+        for name in "a", "b":
+            fill_tree(mount / name)
+        box.curvefs("backup", "create", mount)
+        box.curvefs("snapshot", "create", mount / "a", "s")
+        expected = describe_tree(mount / "a")
+        for name in "a", "b":
+            box.curvefs("rm", "-r", *(mount / name).iterdir())
+        box.curvefs("backup", "create", mount)
+        box.curvefs("backup", "verify", mount)
+    assert "format = 4" in (standalone.dir / "curvefs.toml").read_text()
+    copy = Standalone(box, "copy")
+    box.curvefs("restore", "--from", f"dir:{standalone.dir}", "--standalone", copy.dir)
+    copy.fsck()
+    assert "format = 4" in (copy.dir / "curvefs.toml").read_text()
+    with copy.mount() as mount:
+        box.curvefs("snapshot", "rollback", mount / "a", "s")
+        assert describe_tree(mount / "a") == expected
+
+
+def test_export_of_a_snapshot_of_a_directory(box, standalone, s3):
+    mount = standalone.mount()
+    (mount / "a").mkdir()
+    write_synced(mount / "a/file", b"old")
+    box.curvefs("snapshot", "create", mount / "a", "s")
+    write_synced(mount / "a/file", b"new")
+    box.curvefs("export", mount / "a/.snapshots/s", "s3://bucket/out", *s3.options)
+    box.curvefs("import", "s3://bucket/out", mount / "b", *s3.options)
+    assert (mount / "b/file").read_bytes() == b"old"
+
+
 def test_user_clones_only_what_it_owns_and_can_reach(box, standalone, as_guest):
     mount = standalone.mount()
     for top in (home := mount / "home"), mount / "private":
@@ -308,7 +493,9 @@ def test_user_clones_only_what_it_owns_and_can_reach(box, standalone, as_guest):
         change()
         as_guest("clone", home / "tree", home / "copy", code=OPERATION_FAILED, says="only root")
     assert sorted(os.listdir(home)) == ["live", "old", "tree"]
-    as_guest("snapshot", "rollback", home, "s", code=OPERATION_FAILED, says="only root")
+    box.curvefs("snapshot", "create", home, "labeled")
+    os.removexattr(file.parent, "trusted.label")
+    as_guest("snapshot", "rollback", home, "labeled", code=OPERATION_FAILED, says="only root")
 
 
 def test_clone_leaves_nothing_in_an_append_only_directory(box, standalone):

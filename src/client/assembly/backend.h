@@ -60,8 +60,8 @@ class Backend {
   virtual std::vector<client::HeldLock> HeldLocks() { return {}; }
   // See FileSystem::CheckRestartable.
   virtual Status CheckRestartable(const std::string& new_token) = 0;
-  // See FileSystem::EnableImports. A metaserver needs no notice.
-  virtual Status EnableImports() { return {}; }
+  // Durably raises the format of a standalone directory. A metaserver needs no notice.
+  virtual Status RaiseFormat(uint32_t) { return {}; }
   virtual group::CacheGroup* group() { return nullptr; }  // Valid after OpenStore.
   virtual FsDir* dir() const { return nullptr; }
   virtual metaserver::StandaloneStore* copyset() { return nullptr; }

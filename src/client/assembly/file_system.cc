@@ -180,6 +180,17 @@ void FileSystem::StartMaintainer(const Status& writable, bool in_s3, const Clock
       .on_change =
           [this](std::string_view name) {
             vfs_->kernel_cache().NoteExternalChange(kSnapshotsDirectory, name);
+          },
+      .enable_cuts = [this] { return backend_->RaiseFormat(kDirFormatWithCuts); },
+      .on_removed =
+          [this](InodeId dir, std::span<const meta::DirEntry> removed) {
+            std::vector<std::string_view> names;
+            for (const meta::DirEntry& entry : removed) {
+              names.push_back(entry.name);
+              vfs_->admin().NoteUnlinked(entry.inode);
+              vfs_->kernel_cache().NoteExternalChange(entry.inode.id, "");
+            }
+            vfs_->kernel_cache().NoteExternalChanges(dir, names);
           }};
   options.backups = {.in_s3 = in_s3,
                      .on_volume = opened_.volume != nullptr,
@@ -287,7 +298,7 @@ InodeId FileSystem::root() const {
 }
 
 Status FileSystem::EnableImports() {
-  return backend_->EnableImports();
+  return backend_->RaiseFormat(kDirFormatWithImports);
 }
 
 Status FileSystem::CheckRestartable(const std::string& new_token) {

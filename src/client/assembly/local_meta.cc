@@ -6,6 +6,7 @@
 #include <variant>
 
 #include "common/base/format.h"
+#include "common/base/gcm.h"
 #include "common/base/wait_times.h"
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/model/ops/loans.h"
@@ -81,6 +82,35 @@ Status LocalMeta::Capture(SnapshotId id, const std::string& secret, client::Cons
     return {};
   }));
   return Sync();
+}
+
+Result<SnapshotId> LocalMeta::TakeCut() {
+  ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
+  proto::UpdateSnapshotsRequest request;
+  request.mutable_new_cut();
+  proto::UpdateSnapshotsResponse cut;
+  RETURN_IF_ERROR(copyset_.Mutate([&](Txn& txn) -> Status {
+    RETURN_IF_ERROR(metaserver::UpdateSnapshots(txn, copyset_.version_index(), request, &cut));
+    for (const PartitionId partition : copyset_.partitions())
+      RETURN_IF_ERROR(meta::AddMarker(txn, partition, SnapshotId(cut.snapshot_id()),
+                                      std::string(secret.view()),
+                                      /*with_transactions=*/false, /*is_cut=*/true));
+    return {};
+  }));
+  return SnapshotId(cut.snapshot_id());
+}
+
+Status LocalMeta::UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest request) {
+  RETURN_IF_ERROR(
+      copyset_.Mutate([&](Txn& txn) { return metaserver::UpdateDirectoryCatalog(txn, request); }));
+  return Sync();
+}
+
+Result<proto::RemoveEntriesResponse> LocalMeta::RemoveEntries(proto::RemoveEntriesRequest request) {
+  proto::RemoveEntriesResponse response;
+  RETURN_IF_ERROR(
+      copyset_.Mutate([&](Txn& txn) { return metaserver::RemoveEntries(txn, request, &response); }));
+  return response;
 }
 
 Result<proto::CloneEntriesResponse> LocalMeta::CloneEntries(proto::CloneEntriesRequest request) {

@@ -61,6 +61,9 @@ class LocalMeta final : public client::MetaClient, public client::QuotaClient, p
   Result<proto::UpdateSnapshotsResponse> UpdateSnapshots(PartitionId partition,
                                                          proto::UpdateSnapshotsRequest request) override;
   Status Capture(SnapshotId id, const std::string& secret, client::Consistency consistency) override;
+  Result<SnapshotId> TakeCut() override;
+  Status UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest request) override;
+  Result<proto::RemoveEntriesResponse> RemoveEntries(proto::RemoveEntriesRequest request) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
   Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 

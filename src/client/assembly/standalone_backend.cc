@@ -142,7 +142,7 @@ class StandaloneBackend final : public Backend {
                               MakeDirGeneration(*dir_));
     };
   }
-  Status EnableImports() override { return dir_->RaiseFormat(kDirFormatWithImports); }
+  Status RaiseFormat(uint32_t format) override { return dir_->RaiseFormat(format); }
   FsDir* dir() const override { return dir_.get(); }
   metaserver::StandaloneStore* copyset() override { return copyset_.get(); }
 

@@ -14,9 +14,9 @@ Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& re
                                         ControlProgress& progress);
 
 // The handlers in the other files of this directory. Only RunControlCommand may call them.
-ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SnapshotRollback, SetSchedule,
-    BackupCreate, BackupList, CloneCommand, TrashList, TrashRestore, TrashEmpty, ImportCommand,
-    ImportCopyCommand, ExportCommand;
+ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SnapshotRollback, SnapshotSchedule,
+    SetSchedule, EmptyTreeCommand, BackupCreate, BackupList, CloneCommand, TrashList, TrashRestore,
+    TrashEmpty, ImportCommand, ImportCopyCommand, ExportCommand;
 
 // Returns the row that "backup_list" reports for a backup, without what only the catalog knows.
 ControlFields BackupFields(const ListedBackup& backup);

@@ -166,20 +166,27 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
   user.identity = vfs::ControlUser{12345, {}};
   EXPECT_EQ(AllowedRequests(*fs_, reader, kRootInode),
             " remount probe losses locks:inode warmup:inodes:threads:check quota_get:inode:uid:gid"
-            " quota_list quota_report quota_check snapshot_list snapshot_diff:old:new:inode schedule"
+            " quota_list quota_report quota_check snapshot_list:inode snapshot_diff:old:new:inode"
+            " snapshot_schedule:inode schedule"
             " backup_list:id:verify trash_list:path");
   EXPECT_EQ(AllowedRequests(*fs_, user, kRootInode),
-            " clone:source:parent:name trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
+            " clone:source:parent:name:target empty_tree:inode:uid:snapshots snapshot_create:inode:name"
+            " snapshot_delete:inode:name snapshot_list:inode snapshot_diff:old:new:present:inode"
+            " snapshot_rollback:inode:entry:name:dry_run snapshot_schedule:inode:hourly:daily:weekly"
+            " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 
   ASSERT_TRUE(vfs().MkDir(kRoot, kRootInode, "inside", 0755));
   const InodeId outside = vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;
   ASSERT_TRUE(fs_->Shutdown().ok());
   fs_.reset();
   ASSERT_NO_FATAL_FAILURE(OpenAt("inside"));
-  EXPECT_EQ(AllowedRequests(*fs_, FakeControlSender(), outside),
-            " remount probe losses locks trace:milliseconds warmup:threads:check:evict compact clone:name"
-            " quota_get quota_set:bytes:inodes quota_list snapshot_list snapshot_diff:old:new"
-            " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
+  EXPECT_EQ(
+      AllowedRequests(*fs_, FakeControlSender(), outside),
+      " remount probe losses locks trace:milliseconds warmup:threads:check:evict compact clone:name:target"
+      " empty_tree:uid:snapshots quota_get quota_set:bytes:inodes quota_list snapshot_create:name"
+      " snapshot_delete:name snapshot_list snapshot_diff:old:new:present"
+      " snapshot_rollback:entry:name:dry_run snapshot_schedule:hourly:daily:weekly"
+      " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 }
 
 TEST_F(ControlTest, LimitsOpenHandlesAndRequestSize) {

@@ -117,12 +117,12 @@ Result<FsDescription> ParseDescription(std::string_view text, const std::string&
   const toml::table& table = parsed.table();
   auto format = table["format"].value<int64_t>();
   if (!format || *format < 1) return damaged("no format version");
-  if (*format > kDirFormatWithImports) {
+  if (*format > kDirFormatWithCuts) {
     return Fail(
         Code::kUnsupportedVersion,
         fmt::format("{}: the file system has format {}, but this program supports formats up to {}; use "
                     "the version of curvefs that created it, or a newer one",
-                    path, *format, kDirFormatWithImports));
+                    path, *format, kDirFormatWithCuts));
   }
   for (const char* key : {"uuid", "name", "engine", "data", "s3_endpoint", "s3_region", "s3_style", "s3_ca",
                           "s3_sse", "s3_storage_class", "compress", "wrapped_key", "state"}) {

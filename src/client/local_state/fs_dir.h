@@ -23,7 +23,7 @@
 namespace curvefs::fs {
 
 // The format versions in curvefs.toml.
-inline constexpr uint32_t kDirFormat = 2, kDirFormatWithImports = 3;
+inline constexpr uint32_t kDirFormat = 2, kDirFormatWithImports = 3, kDirFormatWithCuts = 4;
 
 using metaserver::EngineName;
 using metaserver::ParseEngine;

@@ -42,6 +42,7 @@ class ClusterMeta final : public MetaClient {
   void SetRoot(InodeId root) { root_ = root; }
   // Likewise, declares that the token is confined to a subtree.
   void SetConfined(bool confined) { confined_ = confined; }
+  bool confined() const { return confined_; }
   // Leaves the repacking of underused packs to a maintenance service, or resumes it.
   void PauseRepacking(bool paused) { repacking_paused_ = paused; }
   // With a limit, close(2) must be able to report that the data does not fit. A tenant must be able to return

@@ -51,7 +51,10 @@ class TransactionClient {
     request.set_request(encoded.SerializeAsString());
     if constexpr (std::is_same_v<Op, meta::CreateOp>) request.set_reserved_inode_id(op.reserved.value);
     if constexpr (std::is_same_v<Op, meta::RenameOp>) request.set_reserved_inode_id(op.whiteout.value);
-    if constexpr (std::is_same_v<Op, meta::CloneRangeOp>) request.set_snapshot_id(op.from_snapshot.value);
+    if constexpr (std::is_same_v<Op, meta::CloneRangeOp>) {
+      request.set_snapshot_id(op.from_snapshot.value);
+      request.set_source_mac(std::string(op.from_mac));
+    }
     ASSIGN_OR_RETURN(const std::string reply, Submit(coordinator, std::move(request), op.operands(), within));
     typename Rpc::Response response;
     if (!response.ParseFromString(reply))

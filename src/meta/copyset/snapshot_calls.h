@@ -13,13 +13,13 @@ namespace curvefs::metaserver {
 class CloneSource {
  public:
   // `applied` is the applied state. Both arguments must outlive this object.
-  CloneSource(const meta::Txn& txn, const kv::View& applied) : txn_(txn), applied_(applied) {}
+  CloneSource(meta::Txn& txn, const kv::View& applied) : txn_(txn), applied_(applied) {}
   // Does nothing for id 0. Returns kNotFound if the snapshot has been deleted.
   Status UseSnapshot(PartitionId partition, SnapshotId id);
   meta::Reader reader() const { return {snapshot_ ? *snapshot_ : txn_.view(), txn_.fs()}; }
 
  private:
-  const meta::Txn& txn_;
+  meta::Txn& txn_;
   const kv::View& applied_;
   std::optional<meta::SnapshotView> snapshot_;
 };
@@ -29,6 +29,9 @@ Status ReadSnapshot(const meta::Reader& applied, const meta::VersionIndex& index
                     const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out);
 Status UpdateSnapshots(meta::Txn& txn, const meta::VersionIndex& index,
                        const proto::UpdateSnapshotsRequest& in, proto::UpdateSnapshotsResponse* out);
+Status UpdateDirectoryCatalog(meta::Txn& txn, const proto::UpdateDirectoryCatalogRequest& in);
+Status RemoveEntries(meta::Txn& txn, const proto::RemoveEntriesRequest& in,
+                     proto::RemoveEntriesResponse* out);
 Status CloneEntries(meta::Txn& txn, const kv::View& applied, const proto::CloneEntriesRequest& in,
                     proto::CloneEntriesResponse* out);
 Status ImportEntries(meta::Txn& txn, const proto::ImportEntriesRequest& in,
@@ -37,7 +40,7 @@ Status ImportEntries(meta::Txn& txn, const proto::ImportEntriesRequest& in,
 // Returns kUnsupportedVersion if `state` has the record of an import, and the client does not know imports.
 Status CheckClientKnowsImports(const kv::View& state, FsId fs, const proto::RequestHeader& header);
 
-// Returns an empty catalog if the state has none.
-Result<proto::SnapshotCatalog> GetSnapshotCatalog(const meta::Reader& reader);
+// Returns the catalog of the whole file system, or of `dir`. It is empty if the state has none.
+Result<proto::SnapshotCatalog> GetSnapshotCatalog(const meta::Reader& reader, InodeId dir = {});
 
 }  // namespace curvefs::metaserver

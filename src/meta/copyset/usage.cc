@@ -11,9 +11,13 @@
 namespace curvefs::metaserver {
 namespace {
 
+Usage SnapshotWeight(const meta::UsageShare& share) {
+  return {.bytes = share.snapshot_bytes, .snapshot_bytes = share.snapshot_bytes};
+}
+
 // Returns what an inode of `bytes` bytes is charged to its owners.
 Usage OwnWeight(const meta::UsageShare& share, uint64_t bytes) {
-  return share.is_dir ? Usage{.subdirs = 1} : Usage{.files = 1, .bytes = bytes};
+  return share.is_dir ? Usage{.subdirs = 1} + SnapshotWeight(share) : Usage{.files = 1, .bytes = bytes};
 }
 
 std::string SubjectName(InodeId id) {
@@ -116,6 +120,10 @@ void UsageTree::ApplyOne(const meta::UsageChange& change) {
     forest_.SubtractFromAncestors(forest_.NodeOf(before.primary_parent), WeightOf(change.inode, before));
     if (before.is_dir) forest_.SetParent(forest_.NodeOf(change.inode), nullptr);
   }
+  if (before.snapshot_bytes != after.snapshot_bytes) {  // The node has no parent at this point.
+    forest_.SubtractFromAncestors(forest_.NodeOf(change.inode), SnapshotWeight(before));
+    forest_.AddToAncestors(forest_.NodeOf(change.inode), SnapshotWeight(after));
+  }
   if (!after.primary_parent) {
     announced_.erase(change.inode);
     if (before.is_dir && forest_.Find(change.inode) != nullptr) {
@@ -154,8 +162,10 @@ void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
   }
 }
 
-Status UsageTree::CheckLimit(const Node& node, const Delta& delta) {
-  const meta::Allowance left = Describe(node).Headroom();
+Status UsageTree::CheckLimit(const Node& node, const Delta& delta, bool restores) {
+  QuotaUsage usage = Describe(node);
+  if (restores) usage.used.bytes -= usage.used.snapshot_bytes;
+  const meta::Allowance left = usage.Headroom();
   const auto over = [](int64_t more, uint64_t headroom) {
     return more > 0 && static_cast<uint64_t>(more) > headroom;
   };
@@ -212,8 +222,8 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
   return deltas;
 }
 
-Status UsageTree::Check(std::span<const meta::UsageChange> changes) const {
-  for (const auto& [node, delta] : Deltas(changes)) RETURN_IF_ERROR(CheckLimit(*node, delta));
+Status UsageTree::Check(std::span<const meta::UsageChange> changes, bool restores) const {
+  for (const auto& [node, delta] : Deltas(changes)) RETURN_IF_ERROR(CheckLimit(*node, delta, restores));
   return {};
 }
 

@@ -36,9 +36,7 @@ void UsageForest::SetParent(Node* node, Node* parent) {
 
 void UsageForest::AddToAncestors(Node* from, const Usage& what) {
   for (Node* at = from; at != nullptr; at = at->parent) {
-    at->below.files += what.files;
-    at->below.subdirs += what.subdirs;
-    at->below.bytes += what.bytes;
+    at->below = at->below + what;
     MarkChanged(at);
   }
 }
@@ -48,6 +46,7 @@ void UsageForest::SubtractFromAncestors(Node* from, const Usage& what) {
     at->below.files -= what.files;
     at->below.subdirs -= what.subdirs;
     at->below.bytes -= what.bytes;
+    at->below.snapshot_bytes -= what.snapshot_bytes;
     MarkChanged(at);
   }
 }

@@ -16,13 +16,14 @@
 namespace curvefs::metaserver {
 
 struct Usage {
-  uint64_t files = 0;    // All inodes other than directories.
-  uint64_t subdirs = 0;  // Directories, excluding the directory itself.
-  uint64_t bytes = 0;    // The total length of regular files.
+  uint64_t files = 0;           // All inodes other than directories.
+  uint64_t subdirs = 0;         // Directories, excluding the directory itself.
+  uint64_t bytes = 0;           // The total length of regular files, plus `snapshot_bytes`.
+  uint64_t snapshot_bytes = 0;  // See meta::Inode. It is known only for this copyset.
   uint64_t entries() const { return files + subdirs; }
   meta::Allowance amount() const { return {bytes, entries()}; }
   friend Usage operator+(const Usage& a, const Usage& b) {
-    return {a.files + b.files, a.subdirs + b.subdirs, a.bytes + b.bytes};
+    return {a.files + b.files, a.subdirs + b.subdirs, a.bytes + b.bytes, a.snapshot_bytes + b.snapshot_bytes};
   }
   friend bool operator==(const Usage&, const Usage&) = default;
 };

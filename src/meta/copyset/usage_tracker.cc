@@ -101,8 +101,9 @@ Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) {
   if (!tree_) return changes;
   changes = txn.usage_changes();
   if (!tree_->complete() || txn.bypasses_quotas()) return changes;
-  if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check()));
-  RETURN_IF_ERROR(txn.allows_quota_excess() ? tree_->CheckWithExcess(changes) : tree_->Check(changes));
+  if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check(), txn.restores()));
+  RETURN_IF_ERROR(txn.allows_quota_excess() ? tree_->CheckWithExcess(changes)
+                                            : tree_->Check(changes, txn.restores()));
   return changes;
 }
 

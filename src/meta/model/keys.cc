@@ -186,6 +186,7 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
     case KeyKind::kXattr:
     case KeyKind::kLink:
     case KeyKind::kQuota:
+    case KeyKind::kDirectoryCatalog:
       out->inode = MakeInodeId(out->partition, r.Be(5));
       break;
     case KeyKind::kFree:

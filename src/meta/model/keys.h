@@ -32,6 +32,7 @@
 // Snapshots (meta/model/snapshots.h) add:
 //
 //   'c' catalog                              The list of snapshots. Only in partition 0.
+//   'e' catalog      inode counter (5)       The snapshots of a directory.
 //   's' marker       snapshot id (4)
 //   'v' version      the record's key starting at its kind, a zero byte, snapshot id (4)
 //   'p' pin          object id (8)           The number of versions that refer to the object.
@@ -87,6 +88,7 @@ enum class KeyKind : char {
   kDecision = 'V',
   kMutex = 'M',
   kCatalog = 'c',
+  kDirectoryCatalog = 'e',
   kMarker = 's',
   kVersion = 'v',
   kPin = 'p',
@@ -161,6 +163,9 @@ inline std::string DirectoryRenameKey(FsId fs) {
 inline std::string CatalogKey(FsId fs) {
   return KindPrefix(fs, PartitionId(0), KeyKind::kCatalog);
 }
+inline std::string DirectoryCatalogKey(FsId fs, InodeId dir) {
+  return InodePrefix(fs, KeyKind::kDirectoryCatalog, dir);
+}
 std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id);
 std::string PinKey(FsId fs, PartitionId partition, ObjectId object_id);
 std::string RetainedKey(FsId fs, PartitionId partition, ObjectId object_id);
@@ -175,7 +180,7 @@ struct ParsedKey {
   FsId fs;
   PartitionId partition;
   KeyKind kind{};
-  InodeId inode;              // I D C X O J L Q W. For a dentry, the parent.
+  InodeId inode;              // I D C X O J L Q W e. For a dentry, the parent.
   uint64_t name_hash = 0;     // D
   std::string_view name;      // D X L. For K, the locked key from its kind on. Points into the key.
   InodeId parent;             // L

@@ -74,6 +74,8 @@ constexpr auto kInodeFields = [](auto& io, auto& i) {
   io.Varint(21, i.restored_since.ns);
   io.Fixed32(22, i.import_name);
   io.Fixed64(23, i.import_version);
+  io.Fixed64(24, i.snapshots_digest);
+  io.Varint(25, i.snapshot_bytes);
 };
 
 std::string EncodeInode(const Inode& i) {

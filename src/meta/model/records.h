@@ -43,6 +43,10 @@ struct Inode {
   // For an inode that `curvefs import` has created: hashes of its path and of the version of its object.
   uint32_t import_name = 0;
   uint64_t import_version = 0;
+  // For a directory with snapshots of its own: a hash of their ids and names, which is never 0, and the data
+  // that only they retain. That counts toward the quotas of the directory and of its owners.
+  uint64_t snapshots_digest = 0;
+  uint64_t snapshot_bytes = 0;
 
   bool is_dir() const { return S_ISDIR(mode); }
   bool is_file() const { return S_ISREG(mode); }

@@ -14,7 +14,7 @@ namespace {
 constexpr size_t kPartitionPrefixBytes = kKeyHeader - 1;
 constexpr size_t kVersionSuffixBytes = 5;  // A zero byte and the snapshot id.
 constexpr size_t kMaxMarkerTransactionBytes = kMaxValue / 5;
-constexpr char kVersionAbsent = 0, kVersionPresent = 1;
+constexpr char kVersionPresent = 1;
 
 // The partition's counters change with most mutations, so the marker has a copy instead.
 bool HasVersions(KeyKind kind) {
@@ -40,6 +40,20 @@ Result<std::string> CollectTransactions(const Reader& reader, PartitionId partit
   return Fail(Code::kStale, "too many transactions are in progress");
 }
 
+// Returns the newest marker up to `id`, or none. A partition can have many, and a view scans only forward.
+Result<std::vector<SnapshotMarker>> FindMarkerUpTo(const kv::View& view, FsId fs, PartitionId partition,
+                                                   SnapshotId id) {
+  for (uint64_t end = uint64_t{std::min(id.value, UINT32_MAX - 1)} + 1, width = 1; end > 1; width *= 4) {
+    const uint64_t begin = end - std::min(width, end);
+    ASSIGN_OR_RETURN(auto markers,
+                     ListMarkers(view, fs, partition,
+                                 {SnapshotId(static_cast<uint32_t>(begin)),
+                                  SnapshotId(static_cast<uint32_t>(std::exchange(end, begin)))}));
+    if (!markers.empty()) return std::vector{std::move(markers.back())};
+  }
+  return {};
+}
+
 // Collects the records that VersionKeeper adds to one batch.
 class VersionWriter {
  public:
@@ -52,7 +66,7 @@ class VersionWriter {
     size_t saved = 0;
     std::string absent;
     RETURN_IF_ERROR(state_.Scan(version_key, VersionsEnd(key), [&](std::string_view k, std::string_view v) {
-      if (++saved == 1 && v == std::string_view(&kVersionAbsent, 1)) absent = k;
+      if (++saved == 1 && v == kAbsentVersion) absent = k;
       return saved < 2;
     }));
     // A record that was created and deleted between two snapshots leaves nothing behind.
@@ -60,7 +74,7 @@ class VersionWriter {
     if (saved > 0) return {};
     ASSIGN_OR_RETURN(const std::optional<std::string> old, state_.FindValue(key));
     if (old == value) return {};
-    const std::string encoded = old ? kVersionPresent + *old : std::string(1, kVersionAbsent);
+    const std::string encoded = old ? kVersionPresent + *old : std::string(kAbsentVersion);
     changes_.records.Set(version_key, encoded);
     CountPin(version_key, encoded, +1);
     index_.NoteVersion(key, newest.id);
@@ -164,7 +178,7 @@ class VersionWriter {
 bool BelongsToInode(KeyKind kind) {
   using enum KeyKind;
   return kind == kInode || kind == kDentry || kind == kChunk || kind == kXattr || kind == kLink ||
-         kind == kOrphan;
+         kind == kOrphan || kind == kDirectoryCatalog;
 }
 
 bool SnapshotMarker::Covers(std::string_view key) const {
@@ -177,6 +191,8 @@ constexpr auto kMarkerFields = [](auto& io, auto& marker, auto& counters) {
   io.Bytes(2, marker.secret);
   io.Varint(3, marker.highest.value);
   io.Bytes(4, marker.transactions);
+  io.Varint(5, marker.is_cut);
+  io.Varint(6, marker.sealed.value);
 };
 
 std::string EncodeMarker(const SnapshotMarker& marker) {
@@ -198,16 +214,24 @@ Result<SnapshotMarker> GetMarker(const Reader& reader, PartitionId partition, Sn
   return DecodeMarker(id, *value);
 }
 
-Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition) {
+Result<SnapshotMarker> GetMarkerHistory(const Reader& reader, PartitionId partition) {
+  auto history = GetMarker(reader, partition, SnapshotId());
+  return history || history.error().code() != Code::kNotFound ? history : SnapshotMarker();
+}
+
+Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition,
+                                                SnapshotRange range) {
   std::vector<SnapshotMarker> markers;
-  const std::string end = kv::PrefixEnd(KindPrefix(fs, partition, KeyKind::kMarker));
-  RETURN_IF_ERROR(view.Scan(
-      MarkerKey(fs, partition, SnapshotId(1)), end, [&](std::string_view key, std::string_view value) {
-        ParsedKey parsed;  // fsck reports malformed records.
-        auto marker = ParseKey(key, &parsed) ? DecodeMarker(parsed.snapshot, value) : Fail(Code::kCorrupt);
-        if (marker) markers.push_back(*std::move(marker));
-        return true;
-      }));
+  range.from = std::max(range.from, SnapshotId(1));
+  if (range.from >= range.to) return markers;
+  RETURN_IF_ERROR(view.Scan(MarkerKey(fs, partition, range.from), MarkerKey(fs, partition, range.to),
+                            [&](std::string_view key, std::string_view value) {
+                              ParsedKey parsed;  // fsck reports malformed records.
+                              auto marker = ParseKey(key, &parsed) ? DecodeMarker(parsed.snapshot, value)
+                                                                   : Fail(Code::kCorrupt);
+                              if (marker) markers.push_back(*std::move(marker));
+                              return true;
+                            }));
   return markers;
 }
 
@@ -216,7 +240,7 @@ std::optional<Version> DecodeVersion(std::string_view key, std::string_view valu
   Version version{
       .key = std::string(key.substr(0, key.size() - kVersionSuffixBytes)).erase(kPartitionPrefixBytes, 1),
       .snapshot = SnapshotId(static_cast<uint32_t>(GetBe(key.end() - 4, 4)))};
-  if (value.front() != kVersionAbsent) version.value = value.substr(1);
+  if (!value.starts_with(kAbsentVersion)) version.value = value.substr(1);
   return version;
 }
 
@@ -265,19 +289,19 @@ Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition
 // ---- Creating and deleting
 
 Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
-                 bool with_transactions) {
+                 bool with_transactions, bool is_cut) {
   if (!id) return Code::kInvalid;
   if (GetMarker(txn, partition, id)) return {};
-  const auto history = GetMarker(txn, partition, SnapshotId());
-  if (!history && history.error().code() != Code::kNotFound) return history.error();
-  if (history && history->highest >= id) return {Code::kStale, "a later snapshot was taken first"};
+  ASSIGN_OR_RETURN(SnapshotMarker history, GetMarkerHistory(txn, partition));
+  if (is_cut && id <= history.sealed) return {Code::kStale, "a sweep has overtaken the cut"};
+  if (std::exchange(history.highest, id) >= id) return {Code::kStale, "a later snapshot was taken first"};
   ASSIGN_OR_RETURN(const PartitionRecord counters, txn.GetPartition(partition));
-  SnapshotMarker marker{.counters = counters, .secret = secret};
+  SnapshotMarker marker{.counters = counters, .secret = secret, .is_cut = is_cut};
   if (with_transactions) {
     ASSIGN_OR_RETURN(marker.transactions, CollectTransactions(txn, partition));
   }
   txn.Set(MarkerKey(txn.fs().fs, partition, id), EncodeMarker(marker));
-  txn.Set(MarkerKey(txn.fs().fs, partition, SnapshotId()), EncodeMarker({.highest = id}));
+  txn.Set(MarkerKey(txn.fs().fs, partition, SnapshotId()), EncodeMarker(history));
   return {};
 }
 
@@ -285,17 +309,15 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& 
                                                   const std::set<SnapshotId>& keep, SnapshotId last,
                                                   SnapshotRange versions, const std::string& cursor) {
   constexpr size_t kMaxDeletionsPerStep = 2'000;
-  ASSIGN_OR_RETURN(const std::vector<SnapshotMarker> markers,
-                   ListMarkers(txn.view(), txn.fs().fs, partition));
-  bool removed_marker = false;
-  for (const SnapshotMarker& marker : markers) {
-    if (marker.id > last || keep.contains(marker.id)) continue;
-    txn.Del(MarkerKey(txn.fs().fs, partition, marker.id));
-    removed_marker = true;
+  if (cursor.empty()) {
+    ASSIGN_OR_RETURN(auto deleted, ListMarkers(txn.view(), txn.fs().fs, partition, versions));
+    std::erase_if(deleted, [&](const auto& m) { return m.id > last || m.is_cut || keep.contains(m.id); });
+    for (const SnapshotMarker& marker : deleted) txn.Del(MarkerKey(txn.fs().fs, partition, marker.id));
+    if (!deleted.empty()) return "-";  // Pending batches may still add versions for these markers.
   }
   const std::string same_step = cursor.empty() ? "-" : cursor;
-  if (removed_marker) return "-";  // Pending batches may still add versions for these markers.
 
+  std::map<SnapshotId, Result<std::vector<SnapshotMarker>>> readers;  // By the id of a version.
   std::vector<std::string> unused;
   Status failure;
   const auto find_unused = [&](std::string_view record) {
@@ -305,7 +327,11 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& 
                               [&](std::string_view key, std::string_view value) {
                                 const auto version = DecodeVersion(key, value);
                                 if (!version || version->key != record) return true;
-                                if (!IsVersionUsed(*version, previous, markers)) unused.emplace_back(key);
+                                const SnapshotId id = version->snapshot;
+                                if (!readers.contains(id))
+                                  readers.emplace(id, FindMarkerUpTo(txn.view(), txn.fs().fs, partition, id));
+                                if (readers.at(id) && !IsVersionUsed(*version, previous, *readers.at(id)))
+                                  unused.emplace_back(key);
                                 previous = version->snapshot;
                                 return unused.size() < kMaxDeletionsPerStep;
                               });
@@ -313,6 +339,7 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& 
   ASSIGN_OR_RETURN(const auto next,
                    index.VisitKeys(txn.view(), txn.fs().fs, partition, versions, cursor, find_unused));
   RETURN_IF_ERROR(failure);
+  for (const auto& [id, markers] : readers) RETURN_IF_ERROR(StatusOnly(markers));
   for (const std::string& key : unused) txn.Del(key);
   return unused.size() >= kMaxDeletionsPerStep ? same_step : next;
 }
@@ -402,7 +429,11 @@ Result<const SnapshotMarker*> VersionKeeper::NewestMarker(const kv::View& state,
   const uint64_t partition = GetBe(key.data(), kPartitionPrefixBytes);
   auto found = newest_.find(partition);
   if (found == newest_.end()) {
-    ASSIGN_OR_RETURN(const auto markers, ListMarkers(state, FsOfKey(key), PartitionOfKey(key)));
+    const FsContext fs{.fs = FsOfKey(key)};
+    const SnapshotId highest =
+        GetMarkerHistory({state, fs}, PartitionOfKey(key)).value_or(SnapshotMarker()).highest;
+    ASSIGN_OR_RETURN(const auto markers, highest ? FindMarkerUpTo(state, fs.fs, PartitionOfKey(key), highest)
+                                                 : ListMarkers(state, fs.fs, PartitionOfKey(key)));
     found = newest_.emplace(partition, markers.empty() ? std::nullopt : std::optional(markers.back())).first;
   }
   return found->second ? &*found->second : nullptr;
@@ -430,9 +461,14 @@ Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std
   const auto prepare = [&](bool set, std::string_view key, std::string_view value) -> Status {
     const KeyKind kind = KindOfKey(key);
     markers_change |= kind == KeyKind::kMarker;
-    if (kind == KeyKind::kMarker && set) return IndexMarker(state, key);
+    if (kind == KeyKind::kMarker && set) {
+      has_seen_cut_ |= DecodeMarker(SnapshotId(), value).value_or(SnapshotMarker()).is_cut;
+      return IndexMarker(state, key);
+    }
+    if (kind == KeyKind::kDirectoryCatalog) index_.NoteCatalogChange(FsOfKey(key));
     if (kind == KeyKind::kVersion && !set) return writer.NotePruned(key);
-    if (kind == KeyKind::kVersion) index_.Forget(key);
+    // A sweep makes an inode absent only in cuts that no longer contain it, so that is not a change.
+    if (kind == KeyKind::kVersion && value != kAbsentVersion) index_.Forget(key);
     if (kind == KeyKind::kRetained && !set) return writer.NoteRevived(key);
     if (kind == KeyKind::kFree ? !set : !HasVersions(kind)) return {};
     ASSIGN_OR_RETURN(const SnapshotMarker* newest, NewestMarker(state, key));

@@ -6,6 +6,8 @@
 //
 // A saved extent *pins* its object. A pinned object that loses its last reference is *retained* instead of
 // being queued for deletion, until its last version is pruned.
+//
+// The snapshots of single directories share markers, which are called *cuts*. See snapshot_retention.h.
 #pragma once
 
 #include <map>
@@ -21,20 +23,23 @@
 namespace curvefs::meta {
 
 // The kinds of records that a snapshot contains, in key order.
-inline constexpr KeyKind kSnapshotKinds[] = {
-    KeyKind::kChunk,      KeyKind::kDentry, KeyKind::kLoan,      KeyKind::kInode, KeyKind::kTombstone,
-    KeyKind::kLink,       KeyKind::kOrphan, KeyKind::kPartition, KeyKind::kQuota, KeyKind::kRefs,
-    KeyKind::kSuperBlock, KeyKind::kShared, KeyKind::kXattr};
+inline constexpr KeyKind kSnapshotKinds[] = {KeyKind::kChunk,  KeyKind::kDentry,          KeyKind::kLoan,
+                                             KeyKind::kInode,  KeyKind::kTombstone,       KeyKind::kLink,
+                                             KeyKind::kOrphan, KeyKind::kPartition,       KeyKind::kQuota,
+                                             KeyKind::kRefs,   KeyKind::kSuperBlock,      KeyKind::kShared,
+                                             KeyKind::kXattr,  KeyKind::kDirectoryCatalog};
 
 // Returns whether a key of this kind starts with an inode that it cannot precede.
 bool BelongsToInode(KeyKind kind);
 
 struct SnapshotMarker {
-  SnapshotId id;  // From the key. The marker with id 0 only records `highest`.
+  SnapshotId id;  // From the key. The marker with id 0 only records `highest` and `sealed`.
   PartitionRecord counters;
   std::string secret;        // The same in all partitions. It authenticates the proofs of subtree tokens.
   SnapshotId highest;        // The highest id that the partition has ever had.
   std::string transactions;  // An encoded batch with the partition's intents and decisions to commit.
+  bool is_cut = false;
+  SnapshotId sealed{};  // No snapshot of a directory can be added for a cut up to this id.
 
   // Returns the first inode counter that was unused at the time of the snapshot.
   uint64_t first_later_inode() const { return std::max(counters.next_inode, kRootInode.value + 1); }
@@ -45,8 +50,11 @@ std::string EncodeMarker(const SnapshotMarker& marker);
 Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value);
 // Returns kNotFound if the partition has no such snapshot.
 Result<SnapshotMarker> GetMarker(const Reader& reader, PartitionId partition, SnapshotId id);
-// Returns the markers of the partition's snapshots, oldest first.
-Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition);
+// Returns the marker with id 0, which is empty if the partition has never had a snapshot.
+Result<SnapshotMarker> GetMarkerHistory(const Reader& reader, PartitionId partition);
+// Returns the markers of the partition's snapshots in `range`, oldest first.
+Result<std::vector<SnapshotMarker>> ListMarkers(const kv::View& view, FsId fs, PartitionId partition,
+                                                SnapshotRange range = {});
 
 struct Version {
   std::string key;  // Of the record.
@@ -56,6 +64,7 @@ struct Version {
   // Returns the extent, if this is a version of one that refers to an object.
   std::optional<ChunkRecord> PinnedExtent() const;
 };
+inline constexpr std::string_view kAbsentVersion{"\0", 1};  // The value for a record that did not exist.
 std::optional<Version> DecodeVersion(std::string_view key, std::string_view value);  // nullopt: malformed.
 // Returns whether one of `markers`, which are in order, reads `version`. `previous` is the id of the
 // preceding version of the same record, or 0.
@@ -76,11 +85,12 @@ Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition
 // Starts a snapshot in the partition, or does nothing if it exists. Returns kStale if a later one has
 // existed, or if the unfinished transactions that it should record are too large.
 Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
-                 bool with_transactions = false);
+                 bool with_transactions = false, bool is_cut = false);
 
-// Performs one bounded step of deleting the snapshots up to `last` that are not in `keep`, and the unused
-// versions of the records that have one in `versions`. Returns the `cursor` for the next step, or nullopt
-// after the last step. The first cursor is empty. A step must be applied before the next is evaluated.
+// Performs one bounded step of deleting the snapshots in `versions` up to `last` that are neither cuts nor in
+// `keep`, and the unused versions of the records that have one in `versions`. Returns the `cursor` for the
+// next step, or nullopt after the last step. The first cursor is empty. A step must be applied before the
+// next is evaluated.
 Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& index, PartitionId partition,
                                                   const std::set<SnapshotId>& keep, SnapshotId last,
                                                   SnapshotRange versions, const std::string& cursor);
@@ -120,6 +130,7 @@ class VersionKeeper {
     index_.Clear();
   }
   const VersionIndex& index() const { return index_; }
+  bool has_seen_cut() const { return has_seen_cut_; }  // Whether a batch has added a cut.
 
  private:
   // Returns the newest marker of the key's partition, or null if it has none.
@@ -128,6 +139,7 @@ class VersionKeeper {
 
   std::map<uint64_t, std::optional<SnapshotMarker>> newest_;  // By file system and partition.
   VersionIndex index_;
+  bool has_seen_cut_ = false;
 };
 
 // Applies an encoded batch to `store`, with the records from `keeper`.

@@ -36,6 +36,12 @@ class Subtree {
   // `path` is absolute, such as "/a/b". It and `reader` must outlive the result. If the path does not lead to
   // a directory, the subtree is empty. `remote` is null if `reader` has the whole file system.
   static Result<Subtree> At(const Reader& reader, std::string_view path, RemoteTree* remote = nullptr);
+  // Likewise, for the directory `top`. No inode counts as its ancestor.
+  static Subtree Below(const Reader& reader, InodeId top, RemoteTree* remote = nullptr) {
+    Subtree tree(reader, remote);
+    tree.top_ = top;
+    return tree;
+  }
 
   InodeId top() const { return top_; }  // The root of the subtree, or 0 if it is empty.
 

@@ -74,8 +74,12 @@ Txn::Txn(const kv::View& base, const FsContext& fs, Timestamp now)
     : Reader(overlay_, fs), overlay_(base), now_(now) {}
 
 UsageShare ShareIn(InodeId dir, const Inode& inode) {
-  return {dir, inode.is_dir(), inode.is_file() ? inode.length : 0, UserSubject(inode.uid),
-          GroupSubject(inode.gid)};
+  return {dir,
+          inode.is_dir(),
+          inode.is_file() ? inode.length : 0,
+          UserSubject(inode.uid),
+          GroupSubject(inode.gid),
+          inode.snapshot_bytes};
 }
 
 UsageShare ShareOf(const Inode& inode) {

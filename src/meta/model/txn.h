@@ -70,8 +70,9 @@ class Reader {
 struct UsageShare {
   InodeId primary_parent;  // 0 if the inode has no name.
   bool is_dir = false;
-  uint64_t bytes = 0;       // The length of a regular file, and otherwise 0.
-  InodeId user{}, group{};  // See owner_subject.h. 0 if the inode has no name.
+  uint64_t bytes = 0;           // The length of a regular file, and otherwise 0.
+  InodeId user{}, group{};      // See owner_subject.h. 0 if the inode has no name.
+  uint64_t snapshot_bytes = 0;  // See Inode. Unlike the rest, it also counts toward the directory itself.
   friend bool operator==(const UsageShare&, const UsageShare&) = default;
 };
 UsageShare ShareOf(const Inode& inode);
@@ -153,6 +154,10 @@ class Txn : public Reader {
   void BypassQuotas() { bypass_quotas_ = true; }
   // Lets the transaction exceed byte quotas by a bounded amount; see UsageTree::CheckWithExcess.
   void AllowQuotaExcess() { quota_excess_ = true; }
+  // Declares that the new data comes from a snapshot. What snapshots retain then does not count toward
+  // quotas, or a directory could not get back what it is still charged for.
+  void NoteRestore() { restores_ = true; }
+  bool restores() const { return restores_; }
   // Undoes RequireSpaceFor, BypassQuotas and AllowQuotaExcess.
   void ResetQuotaChecks() {
     required_.reset();
@@ -165,6 +170,11 @@ class Txn : public Reader {
   // (meta/model/lock_guard.h).
   void NoteDirectoryMove() { moves_directory_ = true; }
   bool moves_directory() const { return moves_directory_; }
+
+  // Lets the transaction remove a directory that has snapshots. A client of version 0.1.0 acknowledges that
+  // under a delegation.
+  void AllowRemovalOfSnapshots() { removes_snapshots_ = true; }
+  bool may_remove_snapshots() const { return removes_snapshots_; }
 
   // The results of the evaluation.
   bool empty() const { return overlay_.empty() && counters_.empty(); }
@@ -206,7 +216,7 @@ class Txn : public Reader {
   mutable std::map<InodeId, size_t> share_of_;  // An index into shares_, built only when that is long.
   std::optional<UsageChange> required_;
   bool bypass_quotas_ = false, quota_excess_ = false;
-  bool moves_directory_ = false;
+  bool moves_directory_ = false, restores_ = false, removes_snapshots_ = false;
   std::vector<ObjectId> underused_packs_;
 };
 

@@ -32,13 +32,14 @@ class VersionIndex {
   // marker is `oldest`.
   void NoteMarker(std::string_view key, SnapshotId id, SnapshotId oldest);
   void NoteVersion(std::string_view key, SnapshotId id);
+  void NoteCatalogChange(FsId fs) { ++saved_[fs].count; }  // For the catalog of a directory.
   // Stops covering the partition of `key`, whose versions are being written by a restore or a repair.
   void Forget(std::string_view key);
   void Clear() { *this = VersionIndex(max_bytes_); }
 
   // The versions that each file system has saved since the start, except those of its super block.
   struct Saved {
-    uint64_t count = 0;
+    uint64_t count = 0;  // Includes the calls of NoteCatalogChange.
     SnapshotId newest;
   };
   const std::map<FsId, Saved>& saved() const { return saved_; }

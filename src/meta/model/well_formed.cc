@@ -40,6 +40,7 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
       return DecodeQuota(value).has_value();
     case KeyKind::kSource:
     case KeyKind::kCatalog:
+    case KeyKind::kDirectoryCatalog:
     case KeyKind::kVersion:
     case KeyKind::kPin:
       return !value.empty();

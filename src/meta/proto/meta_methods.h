@@ -102,6 +102,10 @@ enum class MetaCall : uint16_t {
   kRunTransaction,
   kConcludeTransaction,
   kImportEntries,
+  kRecallDelegations,
+  kTakeCut,
+  kUpdateDirectoryCatalog,
+  kRemoveEntries,
 };
 
 // Added to a MetaCall that one metaserver sends to another. Such a call needs a server's certificate instead

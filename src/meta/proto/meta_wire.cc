@@ -109,6 +109,8 @@ void ToWire(FsId fs, const meta::Inode& inode, proto::Inode* out) {
   out->set_restored_since_ns(inode.restored_since.ns);
   out->set_import_name(inode.import_name);
   out->set_import_version(inode.import_version);
+  out->set_snapshots_digest(inode.snapshots_digest);
+  out->set_snapshot_bytes(inode.snapshot_bytes);
   out->set_symlink(inode.symlink);
   out->set_version(inode.version);
   out->set_flags(inode.flags);
@@ -135,6 +137,8 @@ meta::Inode FromWire(const proto::Inode& in) {
   inode.restored_since = {in.restored_since_ns()};
   inode.import_name = in.import_name();
   inode.import_version = in.import_version();
+  inode.snapshots_digest = in.snapshots_digest();
+  inode.snapshot_bytes = in.snapshot_bytes();
   inode.symlink = in.symlink();
   inode.version = in.version();
   inode.flags = in.flags();

@@ -38,4 +38,9 @@ constexpr uint64_t ReplicaIntervalSeconds(uint64_t backup_interval_s) {
 // GetBacklog counts at most this many freed objects per copyset.
 inline constexpr uint64_t kMaxCountedFreedObjects = 10'000;
 
+inline constexpr size_t kMaxSnapshotName = 128;  // In bytes.
+// The snapshots that one directory may have, and how many of those its schedule may retain.
+inline constexpr int kMaxDirectorySnapshots = 250, kMaxScheduledDirectorySnapshots = 200;
+inline constexpr char kClonePrefix[] = ".curvefs-clone-";  // Starts the name of an incomplete clone.
+
 }  // namespace curvefs::proto

@@ -672,6 +672,15 @@ void CheckSnapshots(const ClusterReport& report, HealthCheck* check) {
   constexpr uint64_t kToleranceSeconds = 600;
   size_t scheduled = 0;
   ForEachUsage(report, [&](const proto::FsInfo* fs, const proto::FsUsage& usage) {
+    scheduled += usage.sweep_age_s() > 0;
+    if (constexpr uint64_t kSweepIntervalSeconds = 3'900;
+        usage.sweep_age_s() > kSweepIntervalSeconds + kToleranceSeconds)
+      check->Add(
+          kWarning, FsName(*fs),
+          fmt::format("the snapshots of its directories have not been maintained for {}, so they follow no "
+                      "schedule and retain deleted data",
+                      FormatDuration(std::chrono::seconds(usage.sweep_age_s()))),
+          WhoFollowsSchedules(*fs));
     for (const proto::FsUsage::ScheduledSnapshots& snapshots : usage.scheduled()) {
       ++scheduled;
       const uint32_t baseline = std::max(snapshots.newest_id(), usage.restored_snapshot_id());

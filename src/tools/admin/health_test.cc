@@ -149,7 +149,10 @@ TEST_F(HealthTest, OverdueSchedulesMatterOnlyIfFilesHaveChanged) {
   EXPECT_EQ(Summary(), "degraded backups snapshots");
   usage.set_backup_age_s(10);
   usage.mutable_scheduled(0)->set_overdue_s(600);
+  usage.set_sweep_age_s(3'900);
   EXPECT_EQ(Summary(), "healthy");
+  usage.set_sweep_age_s(5'000);
+  EXPECT_EQ(Summary(), "degraded snapshots");
 }
 
 TEST(HealthCheck, SummaryStartsWithItsProblems) {

@@ -146,6 +146,8 @@ std::string MapInode(Fields& f, meta::Inode i) {
   f.Map("generation", i.generation, kIfSet);
   f.Map("import_name", i.import_name, kIfSet);
   f.Map("import_version", i.import_version, kIfSet);
+  f.Map("snapshots_digest", i.snapshots_digest, kIfSet);
+  f.Map("snapshot_bytes", i.snapshot_bytes, kIfSet);
   f.Map("symlink", i.symlink, kIfSet);
   f.Map("version", i.version, kIfSet);
   f.Map("flags", i.flags, kIfSet);

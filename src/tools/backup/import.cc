@@ -14,6 +14,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/uuid.h"
+#include "meta/copyset/snapshot_calls.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
 #include "meta/model/well_formed.h"
@@ -268,6 +269,8 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
   ASSIGN_OR_RETURN(const std::string source,
                    store->view().FirstKey(meta::KindPrefix(FsId(1), PartitionId(0), meta::KeyKind::kSource)));
   if (!source.empty()) RETURN_IF_ERROR(dir->RaiseFormat(fs::kDirFormatWithImports));
+  ASSIGN_OR_RETURN(const auto catalog, metaserver::GetSnapshotCatalog({store->view(), meta::FsContext()}));
+  if (catalog.last_cut_id() != 0) RETURN_IF_ERROR(dir->RaiseFormat(fs::kDirFormatWithCuts));
   RETURN_IF_ERROR(store->Finish());
   if (own_objects)
     RETURN_IF_ERROR(CopyObjects(url.data.substr(fs::kDirectoryData.size()) + "/objects", dir->objects_dir()));

@@ -1,4 +1,6 @@
 // `curvefs ls`, `cp`, `cat` and `rm`, which need no mount.
+#include <unistd.h>
+
 #include <algorithm>
 #include <cerrno>
 #include <set>
@@ -17,7 +19,7 @@ namespace {
 
 struct FileArgs {
   std::vector<std::string> operands;
-  bool recursive = false, long_format = false, json = false;
+  bool recursive = false, snapshots = false, long_format = false, json = false;
 };
 
 // Refuses a local path outside CurveFS, which is probably a mistyped URL.
@@ -121,7 +123,17 @@ Status RunRm(Connections& connections, const FileArgs& args) {
       return RefuseFile(file, "is a directory; add -r to remove it");
     if (S_ISDIR(st.st_mode) && !file.client && fs::FindMount(fs::AbsolutePath(file.path)))
       return RefuseFile(file, "cannot be removed, because it is a mount point");
-    RETURN_IF_ERROR(file.Remove(S_ISDIR(st.st_mode)));
+    // The client removes most entries in batches. The ordinary calls remove the rest, and report any errors.
+    const fs::ControlRequest request{
+        "empty_tree", {{"inode", st.st_ino}, {"uid", uint64_t{::geteuid()}}, {"snapshots", args.snapshots}}};
+    const auto emptied = S_ISDIR(st.st_mode) ? file.Call(request, nullptr) : fs::ControlFields();
+    const Status removed = file.Remove(S_ISDIR(st.st_mode));
+    if (removed.code() == Code::kNotEmpty && emptied && NumberIn(*emptied, "snapshots") > 0)
+      return {Code::kNotEmpty,
+              fmt::format(
+                  "{} or a directory in it has snapshots, so it remains; add --snapshots to delete them too",
+                  ToPrintable(file.name))};
+    RETURN_IF_ERROR(removed);
   }
   return {};
 }
@@ -225,6 +237,7 @@ void AddFileCommands(Command& parent) {
   Command& rm = parent.AddCommand("rm", "Remove files or directories");
   rm.AddPositional("PATH", &args->operands, "URLs, or paths in a mount.").Required().Repeated();
   rm.AddFlag("-r,--recursive", &args->recursive, "Remove directories with all that they contain.");
+  rm.AddFlag("--snapshots", &args->snapshots, "With -r, also delete the snapshots of these directories.");
   SetFileAction(rm, args, &RunRm, "A symbolic link is removed, not its target.");
   rm.AddExample("curvefs rm -r curvefs://10.0.0.1:8300/home/project");
 }

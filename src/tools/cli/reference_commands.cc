@@ -107,13 +107,13 @@ void AddVersionCommand(Command& parent) {
     if (*json) {
       const Json version = {{"build", CURVEFS_BUILD_TYPE},
                             {"compiler", __VERSION__},
-                            {"dir_format", fs::kDirFormatWithImports},
+                            {"dir_format", fs::kDirFormatWithCuts},
                             {"checkpoint_format", kv::kCheckpointVersion},
                             {"version", CURVEFS_VERSION}};
       Print("{}\n", version.dump());
     } else {
       Print("curvefs {} ({}, {}), directory format {}, checkpoint format {}\n", CURVEFS_VERSION,
-            CURVEFS_BUILD_TYPE, kCompiler, fs::kDirFormatWithImports, kv::kCheckpointVersion);
+            CURVEFS_BUILD_TYPE, kCompiler, fs::kDirFormatWithCuts, kv::kCheckpointVersion);
     }
     return Status();
   });

@@ -10,6 +10,7 @@
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "common/config/values.h"
+#include "meta/proto/shared_numbers.h"
 #include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
@@ -89,21 +90,38 @@ Status CheckIsRoot(const FilePath& target) {
   ASSIGN_OR_RETURN(const auto named, target.Stat(/*follow_link=*/true));
   ASSIGN_OR_RETURN(const auto top, root.Stat(/*follow_link=*/true));
   if (named.st_ino == top.st_ino) return {};
-  return {Code::kInvalid, fmt::format("snapshots and backups cover the whole file system, not only {}; give "
-                                      "{} instead, or copy one directory with 'curvefs clone'",
+  return {Code::kInvalid, fmt::format("backups cover the whole file system, not only {}; give "
+                                      "{} instead, or use 'curvefs snapshot create'",
                                       target.name, root.client ? "the URL without a path" : root.name)};
 }
 
+// A mount of version 0.1.0 rejects the argument, so it is left out for the root.
+Status AddDirectory(const FilePath& target, fs::ControlRequest* request) {
+  RETURN_IF_ERROR(StatusOnly(target.Root()));
+  ASSIGN_OR_RETURN(const auto dir, target.Stat(/*follow_link=*/true));
+  if (!S_ISDIR(dir.st_mode)) return FromErrno(ENOTDIR, target.name);
+  if (!CheckIsRoot(target).ok()) request->arguments["inode"] = dir.st_ino;
+  return {};
+}
+
 Result<fs::ControlFields> CallFileSystem(Connections& connections, const SnapshotArgs& args,
-                                         const fs::ControlRequest& request, const std::string& activity,
+                                         fs::ControlRequest request, const std::string& activity,
                                          std::vector<fs::ControlFields>* rows = nullptr) {
   // A schedule deletes the snapshots and backups that it does not retain.
-  if (request.command == "snapshot_delete" || request.command == "schedule")
+  if (request.command == "snapshot_delete" || request.command.ends_with("schedule"))
     RETURN_IF_ERROR(CheckUnambiguous(args.path, connections.mds()));
   ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, AccessFor(request)));
   if (const auto st = target.Stat(/*follow_link=*/false); target.client && !st) return Fail(st.error());
-  if (AccessFor(request) == Connections::kWrite) RETURN_IF_ERROR(CheckIsRoot(target));
-  return CallWithProgress(target, request, activity, rows);
+  if (request.command.starts_with("snapshot_")) {
+    RETURN_IF_ERROR(AddDirectory(target, &request));
+  } else if (AccessFor(request) == Connections::kWrite) {
+    RETURN_IF_ERROR(CheckIsRoot(target));
+  }
+  auto result = CallWithProgress(target, request, activity, rows);
+  if (request.command == "snapshot_schedule" && !request.arguments.contains("inode") && !result &&
+      result.error().code() == Code::kNotSupported)  // A mount of version 0.1.0.
+    return CallWithProgress(target, {"schedule", request.arguments}, activity);
+  return result;
 }
 
 Status RunSnapshotCreate(Connections& connections, const SnapshotArgs& args) {
@@ -128,7 +146,8 @@ Status RunSnapshotList(Connections& connections, const SnapshotArgs& args) {
       StatusOnly(CallFileSystem(connections, args, {"snapshot_list", {}}, "measuring the snapshots", &rows)));
   Table table({{"NAME"}, {"CREATED"}, {"RETAINED", Table::kRight}, {"UNIQUE", Table::kRight}});
   for (const auto& row : rows)
-    table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"), SizeIn(row, "retained_bytes"),
+    table.AddRow(TextIn(row, "name"), TimeIn(row, "created_ns"),
+                 FlagIn(row, "inherited") ? "inherited" : SizeIn(row, "retained_bytes"),
                  SizeIn(row, "unique_bytes"));
   PrintResult(args.json, RowsToJson(rows), rows.empty() ? "there are no snapshots\n" : table.ToString());
   return {};
@@ -146,11 +165,7 @@ Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
       "snapshot_diff",
       {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}, {"present", args.other.empty()}}};
   ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
-  RETURN_IF_ERROR(StatusOnly(target.Root()));
-  ASSIGN_OR_RETURN(const auto dir, target.Stat(/*follow_link=*/true));
-  if (!S_ISDIR(dir.st_mode)) return FromErrno(ENOTDIR, args.path);
-  // A mount of version 0.1.0 rejects the argument.
-  if (!CheckIsRoot(target).ok()) request.arguments["inode"] = dir.st_ino;
+  RETURN_IF_ERROR(AddDirectory(target, &request));
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
   PrintChanges(rows, args.json);
@@ -197,7 +212,7 @@ Status RunSnapshotRollback(Connections& connections, const SnapshotArgs& args) {
   return {};
 }
 
-Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
+Status SendSchedule(Connections& connections, const SnapshotArgs& args, const std::string& command) {
   fs::ControlFields changes;
   for (const auto& [name, value] :
        {std::pair("hourly", args.hourly), std::pair("daily", args.daily), std::pair("weekly", args.weekly)}) {
@@ -219,19 +234,27 @@ Status RunSchedule(Connections& connections, const SnapshotArgs& args) {
     changes["backup_interval_s"] = static_cast<uint64_t>(every / std::chrono::seconds(1));
   }
   ASSIGN_OR_RETURN(const auto schedule,
-                   CallFileSystem(connections, args, {"schedule", changes}, "updating the schedule"));
+                   CallFileSystem(connections, args, {command, changes}, "updating the schedule"));
   const uint64_t interval = NumberIn(schedule, "backup_interval_s");
-  PrintResult(
-      args.json, FieldsToJson(schedule),
-      fmt::format("snapshots: {} hourly, {} daily, {} weekly\nbackups: {}, retaining {}\n",
-                  NumberIn(schedule, "hourly"), NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"),
-                  interval == 0 ? "on request"
-                                : "every " + config::FormatExactDuration(std::chrono::seconds(interval)),
-                  NumberIn(schedule, "backups") != 0
-                      ? std::to_string(NumberIn(schedule, "backups"))
-                      : "them for " + config::FormatExactDuration(
-                                          std::chrono::seconds(NumberIn(schedule, "backup_retention_s")))));
+  std::string text = fmt::format("snapshots: {} hourly, {} daily, {} weekly\n", NumberIn(schedule, "hourly"),
+                                 NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"));
+  if (schedule.contains("backups"))
+    text += fmt::format(
+        "backups: {}, retaining {}\n",
+        interval == 0 ? "on request" : "every " + config::FormatExactDuration(std::chrono::seconds(interval)),
+        NumberIn(schedule, "backups") != 0 ? std::to_string(NumberIn(schedule, "backups"))
+                                           : "them for " + config::FormatExactDuration(std::chrono::seconds(
+                                                               NumberIn(schedule, "backup_retention_s"))));
+  PrintResult(args.json, FieldsToJson(schedule), text);
   return {};
+}
+
+Status RunSnapshotSchedule(Connections& connections, const SnapshotArgs& args) {
+  return SendSchedule(connections, args, "snapshot_schedule");
+}
+
+Status RunBackupSchedule(Connections& connections, const SnapshotArgs& args) {
+  return SendSchedule(connections, args, "schedule");
 }
 
 Status RunBackupCreate(Connections& connections, const SnapshotArgs& args) {
@@ -324,15 +347,24 @@ Status RunClone(Connections& connections, const SnapshotArgs& args) {
             "the source and the target must be in the same mount, or be URLs of the same file system; "
             "otherwise use cp"};
   if (target.Stat(/*follow_link=*/false)) return FromErrno(EEXIST, args.other);
-  const std::string name = ".curvefs-clone-" + NewUuid();
-  ASSIGN_OR_RETURN(
-      const auto cloned,
-      CallWithProgress(parent, {"clone", {{"source", from.st_ino}, {"parent", into.st_ino}, {"name", name}}},
-                       "cloning"));
-  if (const Status renamed = parent.Child(name).RenameTo(target, RENAME_NOREPLACE); !renamed.ok()) {
-    (void)parent.Child(name).Remove(S_ISDIR(from.st_mode));
-    return renamed;
+  const std::string name = proto::kClonePrefix + NewUuid();
+  fs::ControlRequest request{"clone",
+                             {{"source", from.st_ino},
+                              {"parent", into.st_ino},
+                              {"name", name},
+                              {"target", Base64Encode(target.BaseName())}}};
+  auto reply = CallWithProgress(parent, request, "cloning");
+  if (!reply && reply.error().message().contains("'target'")) {  // A mount of version 0.1.0.
+    request.arguments.erase("target");
+    reply = CallWithProgress(parent, request, "cloning");
+    if (const Status renamed = reply ? parent.Child(name).RenameTo(target, RENAME_NOREPLACE) : Status();
+        !renamed.ok()) {
+      (void)parent.Child(name).Remove(S_ISDIR(from.st_mode));
+      return renamed;
+    }
   }
+  if (!reply && reply.error().code() == Code::kExists) return FromErrno(EEXIST, args.other);
+  ASSIGN_OR_RETURN(const auto cloned, std::move(reply));
   // An fsync of the parent would receive the errors that are meant for other programs.
   RETURN_IF_ERROR((S_ISREG(from.st_mode) || S_ISDIR(from.st_mode) ? target : parent).Sync());
   PrintResult(args.json, FieldsToJson(cloned),
@@ -470,22 +502,22 @@ void AddSnapshotCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();
   Command& group = parent.AddCommand("snapshot", "Create, compare, roll back to and delete snapshots");
   group.SetDescription(
-      "A snapshot is one consistent moment of the whole file system. Users read it at DIR/.snapshots/NAME in "
-      "any directory.");
-  group.AddExample("curvefs snapshot create /mnt before-upgrade");
-  AddPathCommand(group, args, "create", "Take a snapshot", &RunSnapshotCreate,
-                 "curvefs snapshot create /mnt before-upgrade")
+      "A snapshot is one consistent moment of a directory, or of the whole file system. Users read it at "
+      "DIR/.snapshots/NAME, in that directory and in all below it. Users can run these commands on their own "
+      "directories.");
+  group.AddExample("curvefs snapshot create /mnt/project before-upgrade");
+  AddPathCommand(group, args, "create", "Take a snapshot of a directory", &RunSnapshotCreate,
+                 "curvefs snapshot create /mnt/project before-upgrade", "DIR")
       .AddPositional("NAME", &args->name, "Name of the new snapshot.")
       .Required();
   AddPathCommand(group, args, "list", "List the snapshots and their space", &RunSnapshotList,
-                 "curvefs snapshot list /mnt")
+                 "curvefs snapshot list /mnt/project", "DIR")
       .SetDescription(
           "RETAINED is the data that the snapshot has and the live file system does not. UNIQUE is the part "
           "of it that "
-          "no other snapshot or backup has. Deleting the snapshot returns it, once no retained backup "
-          "contains the snapshot.");
+          "no other snapshot of DIR has. An inherited snapshot belongs to a directory above DIR.");
   AddPathCommand(group, args, "delete", "Delete a snapshot", &RunSnapshotDelete,
-                 "curvefs snapshot delete /mnt before-upgrade")
+                 "curvefs snapshot delete /mnt/project before-upgrade", "DIR")
       .AddPositional("NAME", &args->name, "Name of the snapshot.")
       .Required();
   Command& diff =
@@ -512,8 +544,9 @@ void AddSnapshotCommand(Command& parent) {
   rollback.AddExample("curvefs snapshot rollback /mnt/project before-upgrade");
   Connections::SetAction(
       rollback, [args](Connections& connections) { return RunSnapshotRollback(connections, *args); });
-  Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots",
-                                     &RunSchedule, "curvefs snapshot schedule /mnt --hourly 24 --daily 7");
+  Command& schedule =
+      AddPathCommand(group, args, "schedule", "Show or set the schedule of snapshots", &RunSnapshotSchedule,
+                     "curvefs snapshot schedule /mnt --hourly 24 --daily 7", "DIR");
   schedule.SetDescription(
       "A count of 0 stops taking snapshots of that kind, and leaves the "
       "existing ones.");
@@ -549,7 +582,7 @@ void AddBackupCommand(Command& parent) {
   }
   args->source.AddKeyOptions(verify);
   Command& schedule = AddPathCommand(group, args, "schedule", "Show or set the schedule of backups",
-                                     &RunSchedule, "curvefs backup schedule /mnt --every 5m --keep 7d");
+                                     &RunBackupSchedule, "curvefs backup schedule /mnt --every 5m --keep 7d");
   schedule.AddOption("--every", "TIME", &args->every, "Time between automatic backups, or off.");
   schedule.AddOption("--keep", "TIME", &args->keep,
                      "How long a backup is retained, or a number of backups. After an hour only hourly ones "

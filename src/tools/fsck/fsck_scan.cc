@@ -115,6 +115,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
       has_sources_ = true;
       return;
     case KeyKind::kCatalog:
+    case KeyKind::kDirectoryCatalog:  // The sweep removes that of a missing directory.
       return;
     case KeyKind::kMarker:
       if (!meta::DecodeMarker(key.snapshot, value)) malformed("snapshot");

@@ -73,6 +73,8 @@ class Snapshots {
 
   void Step() {
     Mount& mount = system_.RandomFullMount();
+    if (copies_.size() < 4 && scenario().Enables("directory_snapshots", 2) && os::Chance(0.3))
+      return CheckCommand(CloneWorkDirectory(mount));
     if (copies_.empty() || (copies_.size() < 4 && os::Chance(0.3))) return Create(mount);
     const auto copy = copies_.begin() + static_cast<ptrdiff_t>(os::Below(copies_.size()));
     if (copy->is_snapshot && scenario().Enables("clones", 2) && os::Chance(0.3))
@@ -86,7 +88,7 @@ class Snapshots {
     if (!rolls_back && os::Chance(0.6)) return;
     const Status deleted = copy->is_snapshot ? StatusOnly(system_.RandomFullMount().Command(
                                                    "snapshot_delete", {{"name", Base64Encode(copy->name)}}))
-                                             : RemoveTree(mount, copy->name);
+                                             : RemoveClone(mount, copy->name);
     CheckCommand(deleted);
     if (copy->is_snapshot && deleted.ok() && mount.InodeNumber(copy->root()))
       os::Abort("wrong tree: the deleted snapshot " + copy->name + " is still visible");
@@ -101,6 +103,7 @@ class Snapshots {
     bool is_snapshot = true;
     System::Interval taken{};
     std::map<std::string, std::string> hashes{};  // Empty until it has been read.
+    bool of_directory = false;                    // What was modified while it was taken is as after a crash.
   };
 
   void Create(Mount& mount) {
@@ -114,11 +117,44 @@ class Snapshots {
     system_.snapshots[copy.name] = copy.taken;
   }
 
+  static Status CommandOn(Mount& mount, const std::string& dir, const std::string& command,
+                          const std::string& name) {
+    ASSIGN_OR_RETURN(const uint64_t inode, mount.InodeNumber(dir));
+    return StatusOnly(mount.Command(command, {{"inode", inode}, {"name", Base64Encode(name)}}));
+  }
+
+  // Any mount, also the tenant, takes a snapshot of the directory in which the programs work. It is read
+  // through a clone, after a pause in which a sweep may run.
+  Status CloneWorkDirectory(Mount& mount) {
+    Copy copy{.name = fmt::format("directory{}", ++last_number_),
+              .taken = {.begin = os::Now()},
+              .of_directory = true};
+    RETURN_IF_ERROR(CommandOn(system_.RandomMount(), kWorkDirectory, "snapshot_create", copy.name));
+    copy.taken.end = os::Now();
+    os::Sleep(os::Between(0s, 25s));
+    RETURN_IF_ERROR(Clone(mount, copy));
+    os::Count("reached: a snapshot of a directory is cloned");
+    if (os::Chance(0.3)) system_.directory_snapshots[copy.name] = copy.taken;
+    if (system_.directory_snapshots.contains(copy.name)) return {};
+    return CommandOn(system_.RandomMount(), kWorkDirectory, "snapshot_delete", copy.name);
+  }
+
+  static Status RemoveClone(Mount& mount, const std::string& name) {
+    if (scenario().Enables("directory_snapshots", 2)) {
+      ASSIGN_OR_RETURN(const uint64_t inode, mount.InodeNumber(name));
+      RETURN_IF_ERROR(StatusOnly(mount.Command("empty_tree", {{"inode", inode}, {"snapshots", true}})));
+    }
+    return RemoveTree(mount, name);
+  }
+
   Status Clone(Mount& mount, const Copy& snapshot) {
-    const Copy clone{fmt::format("clone{}", ++last_number_), false, snapshot.taken, snapshot.hashes};
+    const Copy clone{fmt::format("clone{}", ++last_number_), false, snapshot.taken, snapshot.hashes,
+                     snapshot.of_directory};
     RETURN_IF_ERROR(mount.MakeDirectory(clone.name));
     ASSIGN_OR_RETURN(const uint64_t parent, mount.InodeNumber(clone.name));
-    ASSIGN_OR_RETURN(const uint64_t source, mount.InodeNumber(snapshot.root() + kWorkDirectory));
+    ASSIGN_OR_RETURN(const uint64_t source,
+                     mount.InodeNumber(snapshot.of_directory ? kWorkDirectory + ("/" + snapshot.root())
+                                                             : snapshot.root() + kWorkDirectory));
     const std::string client = mount.client_id();
     const Status cloned = StatusOnly(mount.Command(
         "clone", {{"source", source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}}));
@@ -137,14 +173,14 @@ class Snapshots {
         RETURN_IF_ERROR(ChangeTree(mount, top, outside, fmt::format("entry{}", ++last_number_)));
       return {};
     };
-    const fs::ControlFields name{{"name", Base64Encode(clone.name)}};
+    const bool whole = !scenario().Enables("directory_snapshots", 2) || os::Chance(0.3);
     RETURN_IF_ERROR(mount.MakeDirectory(outside));
     RETURN_IF_ERROR(change());
-    RETURN_IF_ERROR(StatusOnly(mount.Command("snapshot_create", name)));
+    RETURN_IF_ERROR(CommandOn(mount, whole ? "" : top, "snapshot_create", clone.name));
     RETURN_IF_ERROR(change());
-    RETURN_IF_ERROR(
-        StatusOnly(mount.Command("snapshot_create", {{"name", Base64Encode(clone.name + "-changed")}})));
-    fs::ControlFields request = name;
+    RETURN_IF_ERROR(CommandOn(mount, whole ? "" : outside, "snapshot_create", clone.name + "-changed"));
+    if (!whole) os::Sleep(os::Between(0s, 25s));
+    fs::ControlFields request{{"name", Base64Encode(clone.name)}};
     ASSIGN_OR_RETURN(request["inode"], mount.InodeNumber(top));
     Status s = Code::kBusy;
     for (int attempt = 0; attempt < 3 && !s.ok(); ++attempt) {
@@ -165,6 +201,7 @@ class Snapshots {
       if (actual != expected) os::Abort("wrong tree: after a rollback, " + dir + " has additional entries");
     }
     os::Count("checked: rollback");
+    if (!whole) os::Count("checked: rollback to a snapshot of a directory");
     return {};
   }
 
@@ -210,6 +247,7 @@ Status Examine(Mount& mount, uint64_t inode) {
       {"quota_get", {{"inode", inode}}},
       {"warmup", {{"inodes", std::vector{inode}}, {os::OneOf({"check", "evict"}), os::Chance(0.5)}}},
       {"schedule", {{"hourly", uint64_t{1}}}},
+      {"snapshot_list", {{"inode", inode}}},
   });
   const Result<fs::ControlFields> result = mount.Command(name, arguments);
   // Some of the commands need a directory, a disk cache or S3.

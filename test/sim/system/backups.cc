@@ -47,7 +47,9 @@ Status CompareWithFullArchive(fs::FileSystem& file_system) {
   if (!stored || !full) return {};
   // The later archive can have more sources, and a snapshot that was still being created.
   const FsId fs = client.context().fs;
-  const bool same_snapshots = TakeSnapshotIds(*stored, fs) == TakeSnapshotIds(*full, fs);
+  // Sweeps change the versions that no snapshot reads.
+  const bool same_snapshots = TakeSnapshotIds(*stored, fs) == TakeSnapshotIds(*full, fs) &&
+                              !scenario().Enables("directory_snapshots", 2);
   std::vector<std::pair<std::string, std::string>> differences;
   std::ranges::set_symmetric_difference(*stored, *full, std::back_inserter(differences));
   for (const auto& [key, value] : differences) {
@@ -151,6 +153,18 @@ void CheckCopy(System& system, const tools::OpenedBackup& backup, const fs::Obje
     Must(system.Verify({mount, ".snapshots/" + name + "/", known->second.begin, known->second.end}),
          "read a restored snapshot");
     os::Count("checked: restored snapshot");
+  }
+  for (const auto& [name, time] : system.directory_snapshots) {
+    const auto source = mount.InodeNumber(fmt::format("{}/.snapshots/{}", kWorkDirectory, name));
+    if (!source && time.end < taken.begin) os::Abort("wrong backup: it lacks the snapshot " + name);
+    if (!source || !mount.MakeDirectory(name).ok()) continue;
+    const uint64_t parent = Must(mount.InodeNumber(name), "find " + name);
+    // The copy may exceed a quota, or lack imported data.
+    if (!mount.Command("clone",
+                       {{"source", *source}, {"parent", parent}, {"name", std::string(kWorkDirectory)}}))
+      continue;
+    Must(system.Verify({mount, name + "/", time.begin, time.end}), "read a restored snapshot of a directory");
+    os::Count("checked: restored snapshot of a directory");
   }
   Must(mount.Unmount(), "unmount a restored file system");
   os::Count(store.data == kReplicaStore.data ? "checked: restored replica" : "checked: restored file system");

@@ -51,6 +51,8 @@ Status DeleteEverything(Mount& mount) {
       return fs.vfs().SetProtection(inode, 0);
     });
   }
+  if (scenario().Enables("directory_snapshots", 2))
+    RETURN_IF_ERROR(StatusOnly(mount.Command("empty_tree", {{"snapshots", true}})));
   RETURN_IF_ERROR(RemoveTree(mount, ""));
   RETURN_IF_ERROR(StatusOnly(mount.Command("trash_empty", {{"path", Base64Encode("/")}})));
   return scenario().store() == Scenario::kS3 ? StatusOnly(mount.Command("backup_create")) : Status();

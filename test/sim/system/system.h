@@ -31,6 +31,7 @@ struct System {
   };
   std::map<uint64_t, Interval> backups;       // When each backup of the administrator was taken, by id.
   std::map<std::string, Interval> snapshots;  // Likewise, by name.
+  std::map<std::string, Interval> directory_snapshots;  // Those of kWorkDirectory that are never deleted.
   bool has_replica = false;
   static inline bool lost_pending_uploads = false;  // The backups of that time then lack data.
   os::Time replicated_at{};  // The replica has everything that was durable at this time.

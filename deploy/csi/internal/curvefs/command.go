@@ -63,7 +63,7 @@ func run(result any, args ...string) error {
 	return nil
 }
 
-// A mount runs at most eight commands at a time. Clones take long, so they may use only half of these slots.
+// A mount runs at most eight commands at a time. Clones and removals take long, so they may use only half of these slots.
 var (
 	commandSlots = make(chan struct{}, 8)
 	cloneSlots   = make(chan struct{}, 4)
@@ -128,12 +128,19 @@ func Clone(source, target string) error {
 	return runInMount("clone", source, target)
 }
 
-// CreateSnapshot takes a snapshot of the whole file system.
-func CreateSnapshot(mountPoint, name string) error {
-	return runInMount("snapshot", "create", mountPoint, name)
+// CreateSnapshot takes a snapshot of a directory. For the mount point, that is one of the whole file system.
+func CreateSnapshot(dir, name string) error {
+	return runInMount("snapshot", "create", dir, name)
 }
 
-// DeleteSnapshot deletes a snapshot of the whole file system.
-func DeleteSnapshot(mountPoint, name string) error {
-	return runInMount("snapshot", "delete", mountPoint, name)
+// DeleteSnapshot deletes a snapshot of a directory.
+func DeleteSnapshot(dir, name string) error {
+	return runInMount("snapshot", "delete", dir, name)
+}
+
+// RemoveTree removes a directory with its contents, and the snapshots of all directories in it.
+func RemoveTree(dir string) error {
+	cloneSlots <- struct{}{}
+	defer func() { <-cloneSlots }()
+	return runInMount("rm", "-r", "--snapshots", dir)
 }

@@ -23,6 +23,7 @@ const (
 	rootDir      = "/csi"
 	dataName     = "data"
 	recordName   = "record.json"
+	sourceName   = "source"
 	snapshotsDir = ".snapshots"
 	// The prefix of the file system snapshots that exist only during a clone.
 	temporaryPrefix = "csi-clone-"
@@ -41,9 +42,13 @@ type record struct {
 
 // store holds the volumes and snapshots of one file system. Its value is the path of a mount of that file system.
 //
-// Each object has the directory /csi/KIND/NAME with the entries "data" and "record.json". The object exists if and
-// only if its record does: creation writes the record last, and deletion removes it first. The mount has
-// --sync-metadata, so these steps become durable in order. The caller must hold the lock of the object.
+// Each object has the directory /csi/KIND/NAME with the entry "record.json". The object exists if and only if its
+// record does: creation writes the record last, and deletion removes it first. The mount has --sync-metadata, so
+// these steps become durable in order. The caller must hold the lock of the object.
+//
+// A volume has its files in "data". A snapshot has the symbolic link "source" to the directory of its volume, and is
+// the snapshot NAME of that directory, which the volume's token cannot delete. The directory outlives the volume
+// while it has snapshots. A snapshot by version 0.1.0 is a copy in "data" instead.
 type store string
 
 func (id objectID) dir() string     { return filepath.Join(rootDir, string(id.kind), id.name) }
@@ -100,18 +105,20 @@ func (s store) write(id objectID, r *record) error {
 	return writeAtomically(s.path(id.dir(), recordName), append(data, '\n'))
 }
 
-// create replaces the remains of an earlier attempt. The object is a clone of source, or empty if source is nil.
+// create replaces the remains of an earlier attempt. The object has the files of source, or none if source is nil.
 func (s store) create(id objectID, r *record, source *objectID) error {
-	if err := removeTree(s.path(id.dir())); err != nil {
+	if err := s.remove(id); err != nil {
 		return err
 	}
-	if err := os.Mkdir(s.path(id.dir()), 0o700); err != nil {
+	if err := os.MkdirAll(s.path(id.dir()), 0o700); err != nil {
 		return err
 	}
 	r.Created = time.Now().UTC()
 	data := s.path(id.dataDir())
 	var err error
-	if source != nil {
+	if id.kind == snapshotKind {
+		err = s.snapshot(*source, id)
+	} else if source != nil {
 		err = s.clone(*source, data)
 	} else if err = os.Mkdir(data, 0o700); err == nil {
 		err = os.Chmod(data, 0o777) // A pod may run as any user.
@@ -120,14 +127,38 @@ func (s store) create(id objectID, r *record, source *objectID) error {
 		err = curvefs.SetQuota(data, r.CapacityBytes, r.Inodes)
 	}
 	if err != nil {
-		return errors.Join(err, removeTree(s.path(id.dir())))
+		return errors.Join(err, s.remove(id))
 	}
 	return s.write(id, r)
 }
 
-// clone copies from a snapshot of the file system. The copy is therefore one consistent moment, and the source needs
-// no lock.
+// frozen returns the directory of the volume as it is in the snapshot.
+func (s store) frozen(snapshot objectID) string {
+	return s.path(snapshot.dir(), sourceName, snapshotsDir, snapshot.name)
+}
+
+// snapshot needs no lock of the volume, because it checks that the snapshot contains the record.
+func (s store) snapshot(volume, id objectID) error {
+	link := s.path(id.dir(), sourceName)
+	if err := os.Symlink(filepath.Join("../..", string(volumeKind), volume.name), link); err != nil {
+		return err
+	}
+	if err := curvefs.CreateSnapshot(link, id.name); err != nil {
+		if strings.Contains(err.Error(), "has reached the limit") {
+			return status.Errorf(codes.ResourceExhausted, "%s has too many snapshots: %v", volume, err)
+		}
+		return err
+	}
+	_, err := os.Stat(filepath.Join(s.frozen(id), recordName))
+	return err
+}
+
+// clone copies from a snapshot, if necessary from a temporary one of the file system. The copy is therefore one
+// consistent moment, and the source needs no lock.
 func (s store) clone(source objectID, target string) error {
+	if _, err := os.Lstat(s.path(source.dir(), sourceName)); err == nil {
+		return curvefs.Clone(filepath.Join(s.frozen(source), dataName), target)
+	}
 	name := temporaryPrefix + rand.Text()
 	// A creation that reports a failure may have taken effect.
 	defer s.deleteTemporarySnapshot(name)
@@ -146,7 +177,25 @@ func (s store) remove(id objectID) error {
 	if err := os.Remove(s.path(id.dir(), recordName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := removeTree(s.path(id.dir())); err != nil {
+	if _, err := os.Stat(s.frozen(id)); err == nil {
+		if err := curvefs.DeleteSnapshot(s.path(id.dir(), sourceName), id.name); err != nil {
+			return err
+		}
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if volume, err := filepath.EvalSymlinks(s.path(id.dir(), sourceName)); err == nil {
+		_ = unix.Rmdir(volume) // This fails unless the volume and all of its snapshots have been deleted.
+	}
+	if _, err := os.Lstat(s.path(id.dataDir())); err == nil {
+		_ = curvefs.RemoveTree(s.path(id.dataDir())) // removeTree handles or reports what is left.
+	}
+	for _, name := range []string{dataName, sourceName, recordName + ".new"} {
+		if err := removeTree(s.path(id.dir(), name)); err != nil {
+			return err
+		}
+	}
+	if err := unix.Rmdir(s.path(id.dir())); err != nil && err != unix.ENOENT && err != unix.ENOTEMPTY {
 		return err
 	}
 	_, err := os.Stat(s.path(rootDir)) // removeTree also succeeds if the file system has been unmounted.

@@ -231,7 +231,9 @@ class Exporter {
   // system shows that by having that snapshot, or its receipt. One that was restored to an earlier time has
   // neither.
   Status Begin(InodeId dir, bool live) {
-    ASSIGN_OR_RETURN(const auto catalog, client::ReadCatalog(fs_.maintainer().snapshots().client()));
+    ASSIGN_OR_RETURN(auto catalog, client::ReadCatalog(fs_.maintainer().snapshots().client()));
+    ASSIGN_OR_RETURN(const auto of_directories, fs_.snapshot_meta().ListSnapshots(dir));
+    for (const auto& named : of_directories) *catalog.add_snapshot() = named.snapshot;
     const auto time_of = [&](uint32_t id) {
       const auto found = std::ranges::find(catalog.snapshot(), id, &proto::Snapshot::id);
       return found != catalog.snapshot().end() ? found->created_ns() : 0;

@@ -94,6 +94,7 @@ Result<std::unique_ptr<BackupReader>> BackupReader::Open(store::ObjectStore& sto
   if (reader->chain_.empty()) return Fail(Code::kCorrupt, "an archive that it depends on is missing");
   RETURN_IF_ERROR(reader->ReadArchives());
   RETURN_IF_ERROR(reader->SelectSnapshots());
+  RETURN_IF_ERROR(reader->SelectVersions());
   RETURN_IF_ERROR(reader->SelectTransactions());
   return reader;
 }
@@ -162,38 +163,30 @@ Status BackupReader::ReadArchives() {
   return {};
 }
 
-// Moves the catalog and the markers out of `rest_`, and drops the versions of deleted snapshots.
+// Moves the catalog and the markers out of `rest_`.
 Status BackupReader::SelectSnapshots() {
   const SnapshotId own(std::max(manifest().snapshot_id(), 1U));
   if (!catalog_.mutable_schedule()->ParseFromString(manifest().schedule()))
     return {Code::kCorrupt, "its manifest is malformed"};
   std::set<SnapshotId> contained;
-  meta::Version previous;
-  // The catalog is in the first partition, and in each partition the markers precede the versions.
+  // The catalog is in the first partition, and precedes its markers.
   for (auto record = rest_.begin(); record != rest_.end();) {
     const std::string_view key = record->first, value = std::string_view(record->second).substr(1);
     const KeyKind kind = meta::KindOfKey(key);
     const PartitionId partition = meta::PartitionOfKey(key);
-    bool retain = kind != KeyKind::kCatalog && kind != KeyKind::kMarker;
+    const bool retain = kind != KeyKind::kCatalog && kind != KeyKind::kMarker;
     if (meta::ParsedKey parsed; !retain && meta::ParseKey(key, &parsed)) {
       fs_.fs = parsed.fs;
       if (kind == KeyKind::kCatalog) {
         if (!catalog_.ParseFromString(std::string(value)))
           return {Code::kCorrupt, "its list of snapshots is malformed"};
         for (const proto::Snapshot& snapshot : catalog_.snapshot()) contained.emplace(snapshot.id());
-      } else if (parsed.snapshot == own || (parsed.snapshot < own && contained.contains(parsed.snapshot))) {
-        ASSIGN_OR_RETURN(markers_[partition].emplace_back(), meta::DecodeMarker(parsed.snapshot, value));
+      } else if (parsed.snapshot <= own) {
+        ASSIGN_OR_RETURN(meta::SnapshotMarker marker, meta::DecodeMarker(parsed.snapshot, value));
+        if (marker.is_cut) catalog_.set_last_cut_id(own.value);
+        if (marker.id == own || marker.is_cut || contained.contains(marker.id))
+          markers_[partition].push_back(std::move(marker));
       }
-    } else if (kind == KeyKind::kVersion) {
-      auto version = meta::DecodeVersion(key, value);
-      retain = version &&
-               meta::IsVersionUsed(*version, version->key == previous.key ? previous.snapshot : SnapshotId(),
-                                   markers_[partition]);
-      if (auto extent = retain ? version->PinnedExtent() : std::nullopt) {
-        Pin& pin = pins_[{partition, extent->counted_id()}];
-        pin = {pin.versions + 1, *std::move(extent)};
-      }
-      if (retain) previous = {.key = std::move(version->key), .snapshot = version->snapshot};
     }
     record = retain ? std::next(record) : rest_.erase(record);
   }
@@ -209,6 +202,71 @@ Status BackupReader::SelectSnapshots() {
   backup.set_uploaded(true);
   backup.set_restored(true);
   backup.set_recovery_key_id(manifest().recovery_key_id());
+  return {};
+}
+
+// The earlier archives have versions that a sweep has dropped since, and whose objects are gone. This repeats
+// the decisions of a sweep, which costs one more pass over the full archive.
+Status BackupReader::SelectCuts(meta::SnapshotRetention* retention) {
+  for (const auto& [key, value] : rest_) {
+    if (meta::KindOfKey(key) == KeyKind::kVersion)
+      retention->NoteVersion(
+          meta::DecodeVersion(key, std::string_view(value).substr(1)).value_or(meta::Version()));
+  }
+  meta::SnapshotRetention::Cuts cuts;
+  std::set<SnapshotId> used;
+  const auto add = [&](std::string_view raw, std::string_view value) -> Status {
+    meta::ParsedKey key;
+    if (!meta::ParseKey(raw, &key)) return {};
+    if (key.kind == KeyKind::kVersion || retention->Knows(key.inode) ||
+        (key.kind == KeyKind::kInode && meta::DecodeInode(key.inode, value).value_or(meta::Inode()).is_dir()))
+      retention->AddRecord(raw, value);
+    if (key.kind != KeyKind::kDirectoryCatalog) return {};
+    proto::SnapshotCatalog catalog;
+    if (!catalog.ParseFromString(std::string(value)))
+      return {Code::kCorrupt, "a list of snapshots is malformed"};
+    for (const proto::Snapshot& snapshot : catalog.snapshot())
+      used.insert(cuts[key.inode].emplace_back(snapshot.id()));
+    std::ranges::sort(cuts[key.inode]);
+    return {};
+  };
+  RETURN_IF_ERROR(Scan([](uint64_t) { return Status(); }, add));
+  std::map<PartitionId, meta::SnapshotRetention::Partition> partitions;
+  for (auto& [id, markers] : markers_) {
+    std::erase_if(markers, [&](const auto& marker) { return marker.is_cut && !used.contains(marker.id); });
+    partitions[id] = {markers, SnapshotId(catalog_.last_id())};
+  }
+  const auto forgotten = retention->Decide(fs_.fs, std::move(partitions), std::move(cuts));
+  for (const std::string& key : forgotten.absent)
+    rest_[std::pmr::string(key, &memory_)] = kPresent + std::string(meta::kAbsentVersion);
+  for (const std::string& key : forgotten.dropped) rest_.erase(std::pmr::string(key));
+  return {};
+}
+
+// Drops the versions that no contained snapshot needs.
+Status BackupReader::SelectVersions() {
+  meta::SnapshotRetention retention;
+  const bool has_cuts = catalog_.last_cut_id() != 0;
+  if (has_cuts) RETURN_IF_ERROR(SelectCuts(&retention));
+  meta::Version previous;
+  for (auto record = rest_.begin(); record != rest_.end();) {
+    bool retain = meta::KindOfKey(record->first) != KeyKind::kVersion;
+    if (auto version = retain
+                           ? std::nullopt
+                           : meta::DecodeVersion(record->first, std::string_view(record->second).substr(1))) {
+      const PartitionId partition = meta::PartitionOfKey(version->key);
+      const SnapshotId before = version->key == previous.key ? previous.snapshot : SnapshotId();
+      retain = meta::IsVersionUsed(*version, before, markers_[partition]) &&
+               (!has_cuts || meta::KindOfKey(version->key) == KeyKind::kInode ||
+                retention.IsNeeded(*version, before));
+      if (auto extent = retain ? version->PinnedExtent() : std::nullopt) {
+        Pin& pin = pins_[{partition, extent->counted_id()}];
+        pin = {pin.versions + 1, *std::move(extent)};
+      }
+      previous = {.key = std::move(version->key), .snapshot = version->snapshot};
+    }
+    record = retain ? std::next(record) : rest_.erase(record);
+  }
   return {};
 }
 

@@ -9,7 +9,7 @@
 
 #include "client/features/backup/archive.h"
 #include "meta/kv/scratch_memory.h"
-#include "meta/model/snapshots.h"
+#include "meta/model/snapshot_retention.h"
 #include "meta/proto/metaserver.pb.h"
 
 namespace curvefs::fs {
@@ -71,6 +71,8 @@ class BackupReader {
   BackupReader(store::ObjectStore& store, BackupKeys keys) : store_(store), keys_(std::move(keys)) {}
   Status ReadArchives();
   Status SelectSnapshots();
+  Status SelectCuts(meta::SnapshotRetention* retention);
+  Status SelectVersions();
   Status SelectTransactions();
   // Passes on the records of a plain part that no later archive has changed.
   Status ReadPlainPart(int index, const RecordSink& sink) const;

@@ -21,13 +21,16 @@ constexpr uint32_t kPartitionThreads = 7;
 // all records of the later inodes. Not thread-safe.
 class PartitionBackup {
  public:
-  // `contained` has the ids of the snapshots that the backup contains. `copier` may be null.
+  // `contained` has the ids of the snapshots that the backup contains, apart from the cuts. `copier` may be
+  // null.
   PartitionBackup(client::SnapshotClient& client, PartitionId partition, meta::SnapshotRange range,
-                  const std::set<SnapshotId>& contained, ArchiveWriter& writer, ObjectCopier* copier)
+                  const std::set<SnapshotId>& contained, bool has_cuts, ArchiveWriter& writer,
+                  ObjectCopier* copier)
       : client_(client),
         partition_(partition),
         range_(range),
         contained_(contained),
+        has_cuts_(has_cuts),
         out_(writer),
         copier_(copier) {}
 
@@ -38,7 +41,7 @@ class PartitionBackup {
     if (has_markers && !marker_) return {};  // The partition is newer than the snapshot.
     std::vector<client::KeyRange> ranges;
     for (const KeyKind kind : meta::kSnapshotKinds) {
-      if (kind == KeyKind::kSuperBlock && has_markers) continue;
+      if (kind == (has_markers ? KeyKind::kSuperBlock : KeyKind::kDirectoryCatalog)) continue;
       const std::string all = meta::KindPrefix(client_.context().fs, partition_, kind);
       std::string begin = all;
       if (base_ && kind != KeyKind::kPartition) {
@@ -87,18 +90,22 @@ class PartitionBackup {
   uint64_t inodes() const { return inodes_; }
 
  private:
+  // There can be many cuts. Instead of reading the earlier ones, a delta treats its base as one of them.
   Status ReadMarkers() {
-    return client::ForEachRecord(client_, SnapshotId(), partition_, KeyKind::kMarker,
-                                 [&](std::string_view key, std::string_view value) -> Status {
-                                   meta::ParsedKey parsed;
-                                   if (!meta::ParseKey(key, &parsed) || !parsed.snapshot) return {};
-                                   ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
-                                                    meta::DecodeMarker(parsed.snapshot, value));
-                                   if (marker.id == range_.from) base_ = marker;
-                                   if (marker.id == range_.to) marker_ = marker;
-                                   if (contained_.contains(marker.id)) markers_.push_back(std::move(marker));
-                                   return {};
-                                 });
+    const FsId fs = client_.context().fs;
+    const std::string begin = meta::MarkerKey(fs, partition_, has_cuts_ ? range_.from : SnapshotId());
+    return client::ForEachRecordIn(
+        client_, SnapshotId(), partition_, {{begin, meta::MarkerKey(fs, partition_, range_.to) + '\0'}},
+        [&](std::string_view key, std::string_view value) -> Status {
+          meta::ParsedKey parsed;
+          if (!meta::ParseKey(key, &parsed) || !parsed.snapshot) return {};
+          ASSIGN_OR_RETURN(meta::SnapshotMarker marker, meta::DecodeMarker(parsed.snapshot, value));
+          if (marker.id == range_.from) base_ = marker;
+          if (marker.id == range_.to) marker_ = marker;
+          if (contained_.contains(marker.id) || marker.is_cut || (has_cuts_ && marker.id == range_.from))
+            markers_.push_back(std::move(marker));
+          return {};
+        });
   }
 
   Status WriteChanges() {
@@ -127,6 +134,11 @@ class PartitionBackup {
     constexpr size_t kExtentsPerCopy = 1'024;
     if (meta::KindOfKey(key) == KeyKind::kPartition)
       inodes_ = meta::DecodePartition(value).value_or(meta::PartitionRecord()).inodes;
+    // The formats of version 0.1.0 contain no snapshots.
+    if (auto dir = !marker_ && meta::KindOfKey(key) == KeyKind::kInode ? meta::DecodeInode(InodeId(), value)
+                                                                       : meta::Inode();
+        dir && (std::exchange(dir->snapshots_digest, 0) | std::exchange(dir->snapshot_bytes, 0)) != 0)
+      return out_.Add(key, meta::EncodeInode(*dir));
     if (auto extent = copier_ != nullptr ? meta::ExtentInRecord(key, value) : std::nullopt)
       extents_.push_back(*std::move(extent));
     if (extents_.size() == kExtentsPerCopy) RETURN_IF_ERROR(copier_->Copy(std::exchange(extents_, {})));
@@ -142,6 +154,7 @@ class PartitionBackup {
   const PartitionId partition_;
   const meta::SnapshotRange range_;  // From the base, or 0, to the backup.
   const std::set<SnapshotId>& contained_;
+  const bool has_cuts_;
   ArchiveWriter::Buffer out_;
   ObjectCopier* const copier_;
   std::optional<meta::SnapshotMarker> marker_, base_;
@@ -240,7 +253,7 @@ Result<proto::BackupManifest> WriteArchive(const BackupSite& site, const proto::
   ObjectCopier* const copier = backup.uploaded() ? nullptr : site.copier;
   std::vector<PartitionBackup> partitions;
   for (const PartitionId id : ids)
-    partitions.emplace_back(site.client, id, range, contained, *writer, copier);
+    partitions.emplace_back(site.client, id, range, contained, catalog.last_cut_id() != 0, *writer, copier);
   data::ParallelLoop loop(kPartitionThreads);
   RETURN_IF_ERROR(
       loop.RunUntilError(ids.size(), [&](size_t i) { return partitions[i].WriteFiles(incremental); }));

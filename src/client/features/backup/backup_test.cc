@@ -57,6 +57,13 @@ class ClientWithClock final : public client::SnapshotClient {
   Status Capture(SnapshotId id, const std::string& secret, client::Consistency consistency) override {
     return inner_.Capture(id, secret, consistency);
   }
+  Result<SnapshotId> TakeCut() override { return inner_.TakeCut(); }
+  Status UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest r) override {
+    return inner_.UpdateDirectoryCatalog(std::move(r));
+  }
+  Result<proto::RemoveEntriesResponse> RemoveEntries(proto::RemoveEntriesRequest) override {
+    return Fail(Code::kNotSupported);
+  }
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest) override {
     return Fail(Code::kNotSupported);
   }

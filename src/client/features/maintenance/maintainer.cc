@@ -89,14 +89,15 @@ void Maintainer::Stop() {
   poll_task_.Stop();
   trash_task_.Stop();
   schedule_job_.task.Stop();
+  directory_job_.task.Stop();
   for (Job& job : backup_jobs_) job.task.Stop();
   for (Job& job : long_jobs_) job.task.Stop();
 }
 
 bool Maintainer::busy() const {
   const auto running = [](const Job& job) { return job.running.load(); };
-  return in_trash_pass_ || schedule_job_.running || std::ranges::any_of(backup_jobs_, running) ||
-         std::ranges::any_of(long_jobs_, running);
+  return in_trash_pass_ || schedule_job_.running || directory_job_.running ||
+         std::ranges::any_of(backup_jobs_, running) || std::ranges::any_of(long_jobs_, running);
 }
 
 std::string Maintainer::backup_problem() const {
@@ -229,6 +230,10 @@ Result<SteadyTime> Maintainer::Poll(bool needs_claim, Backlog* backlog) {
   Plan plan;
   Backlog behind;
   plan.Add(schedule_job_, snapshots_.TimeUntilDue(catalog), [this] { return snapshots_.FollowSchedule(); });
+  // The many mounts of a cluster must not all poll each partition only for abandoned clones.
+  if (!directory_job_.running && (!needs_claim || catalog.last_cut_id() != 0))
+    plan.Add(directory_job_, directories_.TimeUntilDue(catalog).value_or(kJobRetryPause),
+             [this] { return directories_.Run(); });
   // Snapshots do not depend on the MDS, which has the settings of the backups.
   const Status planned = [&]() -> Status {
     ASSIGN_OR_RETURN(BackupSite site, backups_.Site(catalog));

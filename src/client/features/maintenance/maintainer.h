@@ -12,7 +12,7 @@
 #include <memory>
 
 #include "client/features/backup/backup_service.h"
-#include "client/features/snapshots/snapshot_service.h"
+#include "client/features/snapshots/directory_maintenance.h"
 #include "client/features/trash/trash_expiry.h"
 #include "common/base/deferred_task.h"
 
@@ -105,6 +105,7 @@ class Maintainer {
   const Clock& clock_;
   const Options options_;
   SnapshotService snapshots_;
+  DirectoryMaintenance directories_{snapshots_, meta_};  // `directory_job_` owns it while it is running.
   BackupService backups_;
   std::function<Duties()> duties_;
   uint64_t claimant_ = 0;  // Random. 0 until the first claim.
@@ -117,7 +118,7 @@ class Maintainer {
   // `trash_task_` owns this while `in_trash_pass_` is set.
   std::optional<TrashExpiry> trash_pass_;
 
-  Job schedule_job_{*this, "snapshots"};
+  Job schedule_job_{*this, "snapshots"}, directory_job_{*this, "snapshots of directories"};
   std::array<Job, 2> backup_jobs_{{{*this, "backup"}, {*this, "replication"}}};
   std::array<Job, 2> long_jobs_{{{*this, "backup merge or drill"}, {*this, "replica merge or drill"}}};
   DeferredTask trash_task_{[this] { StepTrash(); }};

@@ -3,6 +3,7 @@
 #include <thread>
 
 #include "client/features/snapshots/entry_copier.h"
+#include "common/base/deferred_task.h"
 #include "common/base/log.h"
 #include "meta/model/ops/protection.h"
 
@@ -105,34 +106,42 @@ class TreeCloner {
   Status failure_ CURVEFS_GUARDED_BY(mu_);
 };
 
-// Removes an entry and everything below it, without the trash. The user who has asked for the copy may have
-// moved other entries there, so `check` applies to them too.
-Status RemoveCopy(client::MetaClient& meta, InodeId top_parent, const std::string& top_name,
-                  const InodeCheck& check) {
-  for (std::vector<std::pair<InodeId, std::string>> stack{{top_parent, top_name}}; !stack.empty();) {
-    const auto [parent, name] = stack.back();
-    ASSIGN_OR_RETURN(const meta::Inode inode, meta.Lookup(parent, name));
-    if (check) RETURN_IF_ERROR(check(inode));
-    if (inode.is_dir() && inode.length > 0) {
-      ASSIGN_OR_RETURN(const auto page,
-                       meta.List(inode.id, 0, EntryCopier::kPageEntries, /*with_inodes=*/false));
-      for (const meta::DirEntry& entry : page) stack.emplace_back(inode.id, entry.name);
-      if (!page.empty()) continue;
-    }
-    ASSIGN_OR_RETURN(const meta::Inode removed, inode.is_dir()
-                                                    ? meta.Execute(meta::RemoveDirectoryOp{parent, name})
-                                                    : meta.Execute(meta::UnlinkOp{parent, name}));
-    if (removed.nlink == 0) meta.ReleaseOrphan(removed.id);
-    stack.pop_back();
+// Lists an incomplete clone in the catalog of its directory. That is best effort, because a metaserver of
+// version 0.1.0 has no such catalogs.
+class CloneRegistration {
+ public:
+  CloneRegistration(client::SnapshotClient& client, const CloneRequest& clone) : client_(client) {
+    request_.set_inode_id(clone.parent.value);
+    proto::Snapshot& entry = *request_.add_add();
+    entry.set_name(clone.name);
+    entry.set_kind(proto::Snapshot::CLONE);
+    entry.set_uid(clone.uid);
+    *request_.add_remove() = entry;
+    Renew();
   }
-  return {};
-}
+
+  void End(bool is_gone) {
+    renewal_.Stop();
+    request_.clear_add();
+    if (is_gone) (void)client_.UpdateDirectoryCatalog(request_);
+  }
+
+ private:
+  void Renew() {
+    (void)client_.UpdateDirectoryCatalog(request_);
+    renewal_.Schedule();
+  }
+
+  client::SnapshotClient& client_;
+  proto::UpdateDirectoryCatalogRequest request_;
+  DeferredTask renewal_{kCloneLifetime / 6, [this] { Renew(); }};
+};
 
 }  // namespace
 
-Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& client, vfs::Vfs& vfs,
-                           InodeId source, InodeId parent, const std::string& name, const InodeCheck& check,
-                           const std::function<Status(uint64_t)>& progress) {
+Result<uint64_t> CloneTree(client::SnapshotMeta& meta, SnapshotService& service, vfs::Vfs& vfs,
+                           const CloneRequest& request, const std::function<Status(uint64_t)>& progress) {
+  const auto& [source, parent, name, target, uid, check] = request;
   if (source == kSnapshotsDirectory || meta.IsView(source))
     return Fail(Code::kInvalid, "give one snapshot, not the directory of all");
   ASSIGN_OR_RETURN(const meta::Inode dir, meta.GetInode(parent));
@@ -141,10 +150,28 @@ Result<uint64_t> CloneTree(client::SnapshotMeta& meta, client::SnapshotClient& c
     return Fail(Code::kNotPermitted, "the directory of the target is immutable or append-only");
   RETURN_IF_ERROR(vfs.SyncFs());
   const uint64_t losses = vfs.CountLosses();
-  TreeCloner cloner(meta, client, vfs.admin().data(), check, progress);
-  const Result<uint64_t> inodes = cloner.Run(source, parent, name);
-  if (const Status s = inodes || !cloner.top() ? Status() : RemoveCopy(meta, parent, name, check); !s.ok())
-    LogWarning("failed to remove an incomplete clone", {{"name", name}, {"error", s}});
+  CloneRegistration registration(service.client(), request);
+  TreeCloner cloner(meta, service.client(), vfs.admin().data(), check, progress);
+  Result<uint64_t> inodes = cloner.Run(source, parent, name);
+  if (inodes && !target.empty()) {
+    // A clone that has lost operations must not get its name.
+    Status s = vfs.SyncMetadata(losses);
+    if (s.ok())
+      s = StatusOnly(meta.Execute(meta::RenameOp{.parent = parent,
+                                                 .name = name,
+                                                 .new_parent = parent,
+                                                 .new_name = target,
+                                                 .kind = meta::RenameKind::kNoReplace}));
+    if (!s.ok()) inodes = Fail(s);
+    vfs.kernel_cache().NoteExternalChange(parent, target);
+  }
+  // The user may have moved other directories into the copy.
+  const Status removed = inodes || !cloner.top()
+                             ? Status()
+                             : RemoveTree(meta, service.client(), parent, name,
+                                          {.uid = uid, .on_removed = service.removal_watcher()});
+  if (!removed.ok()) LogWarning("failed to remove an incomplete clone", {{"name", name}, {"error", removed}});
+  registration.End(/*is_gone=*/removed.ok());
   vfs.kernel_cache().NoteExternalChange(parent, name);
   if (inodes) RETURN_IF_ERROR(vfs.SyncMetadata(losses));
   return inodes;

@@ -106,6 +106,45 @@ Status ClusterSnapshots::Capture(SnapshotId id, const std::string& secret, Consi
   return cut.CheckCovers(now);
 }
 
+Status ClusterSnapshots::RecallBelow(InodeId dir) {
+  ASSIGN_OR_RETURN(const auto partitions, meta_.router().FetchPartitions());
+  return ConsistentCut(partitions).ForAll([&](ConsistentCut::Member& member) -> Status {
+    ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(member.partitions.front()));
+    proto::RecallDelegationsRequest request;
+    request.set_inode_id(dir.value);
+    return StatusOnly(
+        session->client->Read<proto::RecallDelegationsResponse>(MetaCall::kRecallDelegations, request));
+  });
+}
+
+Result<SnapshotId> ClusterSnapshots::TakeCut() {
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(PartitionId(0)));
+  ASSIGN_OR_RETURN(const auto cut, session->client->Read<proto::TakeCutResponse>(MetaCall::kTakeCut,
+                                                                                 proto::TakeCutRequest()));
+  ASSIGN_OR_RETURN(const auto partitions, ListPartitions());
+  if (!std::ranges::includes(cut.partition_id(), partitions, {}, {}, &PartitionId::value))
+    return Fail(Code::kStale, "partitions are being added");
+  return SnapshotId(cut.snapshot_id());
+}
+
+Status ClusterSnapshots::UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest request) {
+  const InodeId dir(request.inode_id());
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(dir));
+  RETURN_IF_ERROR(session->meta->delegations().Flush());
+  const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), {dir});
+  return StatusOnly(session->client->Mutate<proto::UpdateDirectoryCatalogResponse>(
+      MetaCall::kUpdateDirectoryCatalog, std::move(request)));
+}
+
+Result<proto::RemoveEntriesResponse> ClusterSnapshots::RemoveEntries(proto::RemoveEntriesRequest request) {
+  std::vector<InodeId> changed{InodeId(request.parent_inode_id())};
+  for (const auto& entry : request.entry()) changed.emplace_back(entry.inode_id());
+  ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(changed.front()));
+  RETURN_IF_ERROR(session->meta->delegations().Flush());
+  const LeaseCache::MutationGuard bypass_cache(session->meta->leases(), std::move(changed));
+  return session->client->Mutate<proto::RemoveEntriesResponse>(MetaCall::kRemoveEntries, std::move(request));
+}
+
 Result<proto::CloneEntriesResponse> ClusterSnapshots::CloneEntries(proto::CloneEntriesRequest request) {
   const InodeId parent(request.parent_inode_id());
   ASSIGN_OR_RETURN(const CopysetSessionPtr session, meta_.router().SessionFor(parent));

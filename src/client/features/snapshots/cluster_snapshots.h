@@ -25,6 +25,11 @@ class ClusterSnapshots final : public SnapshotClient {
                                                          proto::UpdateSnapshotsRequest request) override;
   Result<SnapshotId> ResolveName(std::string_view name) override;
   Status Capture(SnapshotId id, const std::string& secret, Consistency consistency) override;
+  bool confined() const override { return meta_.confined(); }
+  Status RecallBelow(InodeId dir) override;
+  Result<SnapshotId> TakeCut() override;
+  Status UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest request) override;
+  Result<proto::RemoveEntriesResponse> RemoveEntries(proto::RemoveEntriesRequest request) override;
   Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) override;
   Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) override;
 

@@ -34,6 +34,8 @@ Result<EntryCopier::Page> EntryCopier::CopyPage(std::span<const meta::DirEntry> 
       wanted.set_name(entry.name);
       wanted.set_inode_id(origin.inode.value);
     }
+    if (request.snapshot_id() != 0 && client_.confined()) RETURN_IF_ERROR(AddProofs(&request));
+    const bool is_live = request.snapshot_id() == 0;
     ASSIGN_OR_RETURN(const auto response, client_.CloneEntries(std::move(request)));
     if (response.inode_id().empty() || response.inode_id_size() > std::ssize(entries))
       return Fail(Code::kIo, "malformed CloneEntries reply from the metaserver");
@@ -43,12 +45,24 @@ Result<EntryCopier::Page> EntryCopier::CopyPage(std::span<const meta::DirEntry> 
       InodeId& copy = page.copies.emplace_back(id);
       if (copy) continue;
       const auto source = meta_.GetInode(entry.dentry.inode);
-      if (!source && source.error().code() == Code::kNotFound) continue;  // It has just been deleted.
+      if (is_live && !source && source.error().code() == Code::kNotFound)
+        continue;  // It has just been deleted.
       RETURN_IF_ERROR(source ? CopyEntry(*source, parent, entry.name, &copy) : source.error());
       page.changed_times = true;
     }
   }
   return page;
+}
+
+Status EntryCopier::AddProofs(proto::CloneEntriesRequest* request) {
+  std::vector<InodeId> inodes;
+  for (const auto& entry : request->entry()) inodes.emplace_back(entry.inode_id());
+  ASSIGN_OR_RETURN(auto proofs, meta_.reader().Prove(SnapshotId(request->snapshot_id()), inodes));
+  for (size_t i = 0; auto& entry : *request->mutable_entry()) {
+    entry.clear_inode_id();
+    *entry.mutable_proof() = std::move(proofs[i++]);
+  }
+  return {};
 }
 
 Status EntryCopier::CopyInode(const meta::Inode& source, InodeId parent, const std::string& name,

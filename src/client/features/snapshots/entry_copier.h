@@ -47,6 +47,7 @@ class EntryCopier {
   uint64_t added_links() const { return added_links_; }
 
  private:
+  Status AddProofs(proto::CloneEntriesRequest* request);
   Status CopyInode(const meta::Inode& source, InodeId parent, const std::string& name, InodeId* copy);
   Result<std::map<std::string, std::string>> ReadXattrs(const meta::Inode& inode);
 

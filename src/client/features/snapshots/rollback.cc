@@ -22,7 +22,7 @@ class Rollback {
            SnapshotId target, const TreeDiff& diff, const std::function<Status(uint64_t)>& progress)
       : meta_(meta),
         vfs_(vfs),
-        reader_(client),
+        reader_(meta.reader()),
         copier_(meta, client, vfs.admin().data()),
         present_(present),
         target_(target),
@@ -261,7 +261,7 @@ class Rollback {
 
   client::SnapshotMeta& meta_;
   vfs::Vfs& vfs_;
-  client::SnapshotReader reader_;
+  client::SnapshotReader& reader_;
   EntryCopier copier_;
   const SnapshotId present_, target_;
   const TreeDiff& diff_;
@@ -279,9 +279,11 @@ class Rollback {
 
 }  // namespace
 
-Status CheckCanRollBack(client::SnapshotClient& client, SnapshotId present, const TreeDiff& diff) {
+Status CheckCanRollBack(client::SnapshotReader& reader, SnapshotId present, const TreeDiff& diff) {
   std::map<InodeId, const TreeChange*> touched;
+  std::map<InodeId, const TreeEntry*> removed;
   for (const TreeChange& change : diff.changes) {
+    if (change.before.is_dir() && !change.after.inode) removed[change.before.inode] = &change.before;
     touched.emplace(change.before.inode, &change);
     if (change.after.is_dir() && change.before.inode && !change.renamed) continue;
     touched.emplace(change.before.parent, &change);
@@ -289,25 +291,20 @@ Status CheckCanRollBack(client::SnapshotClient& client, SnapshotId present, cons
       touched.emplace(parent->second, &change);
   }
   touched.erase(InodeId());
-  std::map<PartitionId, std::vector<client::KeyRange>> ranges;
-  for (const InodeId id : touched | std::views::keys) {
-    const std::string key = meta::InodeKey(client.context().fs, id);
-    ranges[PartitionOf(id)].emplace_back(key, key + '\0');
-  }
-  const auto check = [&](std::string_view key, std::string_view value) -> Status {
-    meta::ParsedKey parsed;
-    if (!meta::ParseKey(key, &parsed) || !touched.contains(parsed.inode)) return {};
-    ASSIGN_OR_RETURN(const meta::Inode inode, meta::DecodeInode(parsed.inode, value));
-    if (meta::CheckUnprotected(inode).ok()) return {};
+  const auto ids = touched | std::views::keys;
+  return reader.ForEachInode(present, {ids.begin(), ids.end()}, [&](const meta::Inode& inode) -> Status {
     const TreeChange& change = *touched[inode.id];
+    const bool loses_snapshots = inode.snapshots_digest != 0 && removed.contains(inode.id);
+    if (meta::CheckUnprotected(inode).ok() && !loses_snapshots) return {};
+    if (loses_snapshots)
+      return {Code::kNotEmpty,
+              fmt::format("the rollback would remove {}, which has snapshots; delete them first",
+                          ToPrintable(diff.PathBefore(*removed[inode.id])))};
     return {Code::kNotPermitted,
             fmt::format("{} or its directory is immutable or append-only; clear the flag with chattr first",
                         ToPrintable(change.before.inode ? diff.PathBefore(change.before)
                                                         : diff.PathAfter(change.after)))};
-  };
-  for (auto& [partition, wanted] : ranges)
-    RETURN_IF_ERROR(client::ForEachRecordIn(client, present, partition, std::move(wanted), check));
-  return {};
+  });
 }
 
 Status RollBack(client::SnapshotMeta& meta, client::SnapshotClient& client, vfs::Vfs& vfs, SnapshotId present,

@@ -6,8 +6,9 @@
 
 namespace curvefs::fs {
 
-// Returns kNotPermitted if RollBack would have to change an inode that is immutable or append-only.
-Status CheckCanRollBack(client::SnapshotClient& client, SnapshotId present, const TreeDiff& diff);
+// Returns kNotPermitted if RollBack would have to change an inode that is immutable or append-only, and
+// kNotEmpty if it would have to remove a directory that has snapshots.
+Status CheckCanRollBack(client::SnapshotReader& reader, SnapshotId present, const TreeDiff& diff);
 
 // Applies `diff`, which leads from the snapshot `present` to the snapshot `target`, to the live file system.
 // `meta` must present the files of snapshots with their privileges. `restores_top` is false if the diff

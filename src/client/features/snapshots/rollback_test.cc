@@ -1,13 +1,17 @@
-// Rolls randomly changed trees back, with interruptions, and compares them with the snapshot.
+// Rolls randomly changed trees back, with interruptions, and compares them with the snapshot. Also checks
+// what the sweeps leave of the snapshots of directories.
 #include <gtest/gtest.h>
 
 #include <random>
 
 #include "client/assembly/support_test.h"
 #include "client/commands/control_commands.h"
+#include "client/features/backup/support_test.h"
+#include "client/features/maintenance/maintainer.h"
 #include "client/features/snapshots/snapshot_meta.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"
+#include "meta/model/delegation.h"
 #include "test/support/sim_disk.h"
 
 namespace curvefs::fs {
@@ -37,6 +41,7 @@ class RollbackTest : public testing::Test {
     FileSystemOptions options;
     options.standalone.seed = 1;
     options.standalone.copyset.background = false;
+    options.data.inline_max = 1;  // Some of the files then have objects.
     fs_ = FileSystem::Open(disk_, Clock::System(), "/fs", options).value();
     top_ = fs_->vfs().MkDir(kRoot, kRootInode, "top", 0755).value().inode.id;
     outside_ = fs_->vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;
@@ -47,8 +52,14 @@ class RollbackTest : public testing::Test {
     ControlProgress progress(sender);
     return RunControlCommand(*fs_, request, progress);
   }
-  void TakeSnapshot(const std::string& name) {
-    ASSERT_TRUE(Send({"snapshot_create", {{"name", Base64Encode(name)}}}));
+  void TakeSnapshot(const std::string& name, InodeId dir = kRootInode) {
+    ASSERT_TRUE(Send({"snapshot_create", {{"inode", dir.value}, {"name", Base64Encode(name)}}}));
+  }
+  SnapshotService& service() { return fs_->maintainer().snapshots(); }
+  void Sweep() {
+    ASSERT_TRUE(fs_->vfs().SyncFs().ok());
+    const Status s = client::Sweep(service().client(), [] { return Status(); });
+    ASSERT_TRUE(s.ok()) << s.ToString();
   }
   Result<ControlFields> RollBackTo(const std::string& name, ImpatientSender sender = {}) {
     return Send({"snapshot_rollback", {{"inode", top_.value}, {"name", Base64Encode(name)}}},
@@ -160,11 +171,13 @@ TEST_F(RollbackTest, EqualsTheSnapshotAndSparesTheOutsideDespiteInterruptions) {
     SCOPED_TRACE(round);
     ChangeRandomly(25);
     const std::string name = std::to_string(round);
-    TakeSnapshot(name);
+    const InodeId owner = round % 4 < 2 ? kRootInode : top_;
+    TakeSnapshot(name, owner);
     const auto expected = Describe(top_);
     ChangeRandomly(5 + round % 3 * 30);
     const auto changed = Describe(top_), outside = Describe(outside_);
-    TakeSnapshot(name + "-changed");
+    TakeSnapshot(name + "-changed", owner);
+    Sweep();
 
     ImpatientSender sender;
     for (sender.limit = 0;; sender.limit += random_() % 16) {
@@ -210,6 +223,195 @@ TEST_F(RollbackTest, WorksAfterViewsHaveUsedAllOfTheirInodeNumbers) {
   EXPECT_TRUE(Send({"snapshot_rollback",
                     {{"inode", top_.value}, {"name", Base64Encode("s")}, {"entry", Base64Encode("file")}}}));
   EXPECT_TRUE(Describe(top_)["file"].ends_with("old"));
+}
+
+// ---- Sweeps
+
+class SweepTest : public RollbackTest {
+ protected:
+  using ByInode = std::map<InodeId, Records>;
+  struct Taken {
+    InodeId dir;
+    proto::Snapshot snapshot;
+    ByInode all;               // What the cut had before any sweep.
+    std::set<InodeId> inside;  // The inodes below `dir`.
+  };
+
+  Records ReadLive(std::initializer_list<meta::KeyKind> kinds) {
+    Records records;
+    for (const meta::KeyKind kind : kinds) {
+      EXPECT_TRUE(
+          client::ForEachRecord(service().client(), SnapshotId(), PartitionId(0), kind,
+                                [&](auto key, auto value) { return records.emplace(key, value), Status(); })
+              .ok());
+    }
+    return records;
+  }
+  ByInode ReadCut(SnapshotId id) {
+    ByInode inodes;
+    for (const meta::KeyKind kind : kKinds) {
+      EXPECT_TRUE(
+          client::ForEachRecord(service().client(), id, PartitionId(0), kind, [&](auto key, auto value) {
+            return inodes[meta::SnapshotOwnerOf(key)].emplace(key, value), Status();
+          }).ok());
+    }
+    return inodes;
+  }
+  static ByInode ReadRestoredCut(const Records& restored, SnapshotId id) {
+    const auto empty = kv::MakeScratchStore();
+    kv::Overlay state(*empty);
+    for (const auto& [key, value] : restored) state.Set(key, value);
+    const meta::SnapshotView view(state, PartitionId(0),
+                                  meta::GetMarker({state, {}}, PartitionId(0), id).value());
+    ByInode inodes;
+    for (const meta::KeyKind kind : kKinds) {
+      EXPECT_TRUE(view.ScanPrefix(meta::KindPrefix(FsId(1), PartitionId(0), kind),
+                                  [&](auto key, auto value) {
+                                    return inodes[meta::SnapshotOwnerOf(key)].emplace(key, value), true;
+                                  })
+                      .ok());
+    }
+    return inodes;
+  }
+  // Returns the number of inodes that have become absent.
+  static size_t CheckIntact(const Taken& taken, ByInode now) {
+    size_t absent = 0;
+    for (const auto& [inode, records] : taken.all) {
+      if (taken.inside.contains(inode) || now[inode].contains(meta::InodeKey(FsId(1), inode))) {
+        EXPECT_EQ(now[inode], records) << "inode " << inode.value << " in cut " << taken.snapshot.id();
+      } else {
+        ++absent;
+      }
+      now.erase(inode);
+    }
+    for (const auto& [inode, records] : now) EXPECT_FALSE(records.contains(meta::InodeKey(FsId(1), inode)));
+    return absent;
+  }
+
+  Taken Take(InodeId dir) {
+    Taken taken{dir, service().Create(std::to_string(++names_), proto::Snapshot::MANUAL, dir).value()};
+    taken.all = ReadCut(SnapshotId(taken.snapshot.id()));
+    for (const auto& [path, inode] : List(dir)) taken.inside.insert(inode.id);
+    return taken;
+  }
+  InodeId AnyDirectory() {
+    std::vector<InodeId> directories;
+    for (const auto& [path, inode] : List(random_() % 3 == 0 ? outside_ : top_)) {
+      if (inode.is_dir()) directories.push_back(inode.id);
+    }
+    return directories[random_() % directories.size()];
+  }
+  void Remove(InodeId dir, const std::string& name) { ASSERT_TRUE(fs_->vfs().Unlink(kRoot, dir, name).ok()); }
+  void Create(InodeId dir, const std::string& name, size_t bytes) {
+    WriteFile(dir, name, std::string(bytes, 'x'));
+    fs_->vfs().Forget(fs_->meta().Lookup(dir, name).value().id, 1);
+  }
+  uint64_t ChargedTo(InodeId dir) { return fs_->meta().GetInode(dir).value().snapshot_bytes; }
+
+  static constexpr meta::KeyKind kKinds[] = {meta::KeyKind::kInode, meta::KeyKind::kDentry,
+                                             meta::KeyKind::kChunk, meta::KeyKind::kXattr,
+                                             meta::KeyKind::kLink};
+  int names_ = 0;
+};
+
+TEST_F(SweepTest, SnapshotsStayIntactInTheFileSystemAndInItsBackups) {
+  BackupService& backups = fs_->maintainer().backups();
+  ASSERT_TRUE(service().UpdateSchedule([](auto& s) { s.set_backups(2); }).ok());
+  std::vector<Taken> taken;
+  size_t absent = 0, restored = 0;
+  for (int round = 0; round < 250 && !HasFailure(); ++round) {
+    SCOPED_TRACE(round);
+    ChangeRandomly(8);
+    if (taken.size() < 8 && random_() % 2 == 0) taken.push_back(Take(AnyDirectory()));
+    if (!taken.empty() && random_() % 3 == 0) {
+      const auto deleted = taken.begin() + static_cast<ptrdiff_t>(random_() % taken.size());
+      ASSERT_TRUE(service().Delete(deleted->snapshot, deleted->dir).ok());
+      taken.erase(deleted);
+    }
+    if (random_() % 10 == 0) TakeSnapshot(std::to_string(++names_));
+    if (random_() % 5 == 0) ASSERT_TRUE(service().Delete(&client::IsVisible).ok());
+    // An interrupted sweep must leave a valid state too.
+    if (random_() % 2 == 0) {
+      uint64_t checks = random_() % 2 == 0 ? UINT64_MAX : random_() % 600;
+      const Status s =
+          client::Sweep(service().client(), [&] { return checks-- > 0 ? Code::kOk : Code::kInterrupted; });
+      ASSERT_TRUE(s.ok() || s == Code::kInterrupted) << s.ToString();
+    }
+    for (const Taken& t : taken) absent += CheckIntact(t, ReadCut(SnapshotId(t.snapshot.id())));
+    if (random_() % 6 != 0) continue;
+    const uint64_t id = backups.BackUp(BackupService::kDataStore, nullptr).value().id();
+    ASSERT_TRUE(client::PurgeSnapshots(service().client()).ok());
+    const BackupSite site = backups.Site(client::ReadCatalog(service().client()).value()).value();
+    Records records = RestoredRecords(site.store, site.keys, id).value();
+    for (const Taken& t : taken) CheckIntact(t, ReadRestoredCut(records, SnapshotId(t.snapshot.id())));
+    restored += taken.size();
+    // The restore must refer only to objects that the file system still has.
+    const Records pins = ReadLive({meta::KeyKind::kVersion});
+    for (const auto& [key, value] : records) {
+      if (meta::KindOfKey(key) == meta::KeyKind::kVersion && meta::ExtentInRecord(key, value))
+        EXPECT_TRUE(pins.contains(key));
+    }
+  }
+  EXPECT_GT(absent, 1'000u);
+  EXPECT_GT(restored, 50u);
+
+  for (const Taken& t : taken) ASSERT_TRUE(service().Delete(t.snapshot, t.dir).ok());
+  for (int pass = 0; pass < 2; ++pass) ASSERT_TRUE(service().Delete([](const auto&) { return true; }).ok());
+  Sweep();
+  using enum meta::KeyKind;
+  EXPECT_EQ(ReadLive({kVersion, kRetained, kDirectoryCatalog}), Records());
+  EXPECT_EQ(ReadLive({kMarker}).size(), 1u);
+  EXPECT_EQ(client::ReadCatalog(service().client()).value().last_cut_id(), 0u);
+}
+
+TEST_F(SweepTest, FreesWhatLiesElsewhereAndChargesTheInnermostDirectory) {
+  const InodeId inner = fs_->vfs().MkDir(kRoot, top_, "inner", 0755).value().inode.id;
+  Create(outside_, "file", 1'000'000);
+  Create(top_, "file", 2'000'000);
+  Create(inner, "file", 3'000'000);
+  const Taken outer = Take(top_), first = Take(inner);
+  Take(inner);
+  for (const InodeId dir : {outside_, top_, inner}) Remove(dir, "file");
+  ASSERT_TRUE(fs_->vfs().SyncFs().ok());
+  ASSERT_EQ(ReadLive({meta::KeyKind::kRetained}).size(), 3u);
+  Sweep();
+  EXPECT_EQ(ReadLive({meta::KeyKind::kRetained}).size(), 2u);
+  EXPECT_EQ(std::pair(ChargedTo(top_), ChargedTo(inner)), std::pair(2'000'000ul, 3'000'000ul));
+  EXPECT_EQ(fs_->vfs().admin().DirectoryUsage(top_).value().bytes, 5'000'000u);
+  EXPECT_EQ(client::ReadCatalog(service().client(), top_).value().snapshot(0).unique_bytes(), 5'000'000u);
+  EXPECT_EQ(client::ReadCatalog(service().client(), inner).value().snapshot(0).unique_bytes(), 0u);
+
+  ASSERT_TRUE(service().Delete(first.snapshot, inner).ok());
+  ASSERT_TRUE(service().Delete(outer.snapshot, top_).ok());
+  Sweep();
+  EXPECT_EQ(client::ReadCatalog(service().client(), inner).value().snapshot(0).unique_bytes(), 3'000'000u);
+  EXPECT_EQ(fs_->vfs().admin().DirectoryUsage(top_).value().bytes, 3'000'000u);
+  EXPECT_TRUE(fs_->meta().quotas().CheckUsage(false).value().empty());
+}
+
+TEST_F(SweepTest, ReaderOfADeletedSnapshotGetsAnErrorWhileItsCutIsShared) {
+  Create(top_, "file", 100'000);
+  const InodeId file = fs_->meta().Lookup(top_, "file").value().id;
+  const Taken taken = Take(top_);
+  proto::UpdateDirectoryCatalogRequest share;
+  share.set_inode_id(outside_.value);
+  *share.add_add() = taken.snapshot;
+  ASSERT_TRUE(service().client().UpdateDirectoryCatalog(share).ok());
+  Remove(top_, "file");
+  ASSERT_TRUE(service().Delete(taken.snapshot, top_).ok());
+  Sweep();
+  const InodeId presented = fs_->snapshot_meta().Present(SnapshotId(taken.snapshot.id()), file);
+  EXPECT_EQ(StatusOnly(fs_->snapshot_meta().GetChunkRecords(presented, 0, 100'000)).code(), Code::kStale);
+  share.set_inode_id(top_.value);
+  EXPECT_EQ(service().client().UpdateDirectoryCatalog(share).code(), Code::kStale);
+}
+
+TEST_F(SweepTest, DirectoryHasALimitedNumberOfSnapshots) {
+  for (int i = 0; i < proto::kMaxDirectorySnapshots; ++i) TakeSnapshot(std::to_string(i), top_);
+  EXPECT_EQ(StatusOnly(service().Create("more", proto::Snapshot::MANUAL, top_)).code(), Code::kNoSpace);
+  EXPECT_EQ(StatusOnly(service().Create("0", proto::Snapshot::MANUAL, top_)).code(), Code::kExists);
+  TakeSnapshot("0", outside_);
+  EXPECT_EQ(fs_->vfs().RmDir(kRoot, kRootInode, "outside").code(), Code::kNotEmpty);
 }
 
 }  // namespace

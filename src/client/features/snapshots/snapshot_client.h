@@ -38,6 +38,16 @@ class SnapshotClient {
   // kStale means that another attempt, with a higher id, may succeed.
   virtual Status Capture(SnapshotId id, const std::string& secret, Consistency consistency) = 0;
 
+  // Whether the token is for a directory. It then reads snapshots only inode by inode.
+  virtual bool confined() const { return false; }
+  // Returns when the operations that other clients have completed below `dir` are committed.
+  virtual Status RecallBelow(InodeId) { return {}; }
+  // Adds a cut to all partitions at one instant. Returns kStale if this attempt has failed.
+  virtual Result<SnapshotId> TakeCut() = 0;
+  // The change is durable when this returns.
+  virtual Status UpdateDirectoryCatalog(proto::UpdateDirectoryCatalogRequest request) = 0;
+
+  virtual Result<proto::RemoveEntriesResponse> RemoveEntries(proto::RemoveEntriesRequest request) = 0;
   virtual Result<proto::CloneEntriesResponse> CloneEntries(proto::CloneEntriesRequest request) = 0;
   virtual Result<proto::ImportEntriesResponse> ImportEntries(proto::ImportEntriesRequest request) = 0;
 };

@@ -1,6 +1,7 @@
 #include "client/features/snapshots/snapshot_meta.h"
 
 #include <algorithm>
+#include <set>
 
 #include "client/features/snapshots/snapshots.h"
 #include "common/base/format.h"
@@ -32,6 +33,7 @@ std::unique_ptr<SnapshotMeta> SnapshotMeta::CopyWithPrivileges() {
   auto copy = std::make_unique<SnapshotMeta>(live_, client_);
   copy->RestoreParts(parts, nullptr);
   copy->drops_privileges_ = false;
+  copy->reader_ = reader_;
   return copy;
 }
 
@@ -75,28 +77,30 @@ void SnapshotMeta::FetchProofs(SnapshotId snapshot, InodeId dir) {
     path.push_back(live_.GetInode(path.back()).value_or(meta::Inode()).parent);
   for (size_t i = path.size() - 1; i > 0 && path.back(); --i) {
     if (PartitionOf(path[i]) == PartitionOf(path[i - 1])) continue;
-    (void)reader_.Read(snapshot, [&](const meta::Reader& reader) {
+    (void)reader_->Read(snapshot, [&](const meta::Reader& reader) {
       return meta::ListDirectory(reader, path[i], 0,
                                  [&](const meta::ListedEntry& e) { return e.dentry.inode != path[i - 1]; });
     });
   }
 }
 
-Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir) {
+Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir, InodeId below) {
   const auto read = [&](const meta::Reader& reader) -> Result<meta::Inode> {
     ASSIGN_OR_RETURN(const meta::Inode found, reader.GetDirectory(dir));
     meta::Inode at = found;
+    bool is_below = !below || below == dir;
     for (int depth = 0; at.nlink > 0 && at.id != kRootInode && depth < meta::kMaxAncestorWalk; ++depth) {
       if (at.id == live_.root()) break;
       ASSIGN_OR_RETURN(at, reader.GetInode(at.parent));
+      is_below |= at.id == below;
     }
-    if (at.nlink == 0 || at.id != live_.root()) return Fail(Code::kNotFound);
+    if (!is_below || at.nlink == 0 || at.id != live_.root()) return Fail(Code::kNotFound);
     return found;
   };
-  Result<meta::Inode> found = reader_.Read(snapshot, read);
+  Result<meta::Inode> found = reader_->Read(snapshot, read);
   if (!found && found.error().code() == Code::kAccessDenied) {
     FetchProofs(snapshot, dir);
-    found = reader_.Read(snapshot, read);
+    found = reader_->Read(snapshot, read);
   }
   // kStale: the partition is newer than the snapshot. kAccessDenied: it was outside the token's directory.
   const Code code = StatusOnly(found).code();
@@ -105,15 +109,70 @@ Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir
                                            dir == live_.root() ? "mounted " : ""));
 }
 
-Result<meta::Inode> SnapshotMeta::RootOf(SnapshotId id, InodeId top) {
-  ASSIGN_OR_RETURN(meta::Inode root, FindDirectory(id, top ? top : live_.root()));
+Result<meta::Inode> SnapshotMeta::RootOf(const Named& named, InodeId top) {
+  const SnapshotId id(named.snapshot.id());
+  ASSIGN_OR_RETURN(meta::Inode root, FindDirectory(id, top ? top : live_.root(), named.below));
   return Present(id, std::move(root), top);
+}
+
+// The inode is coherent, so its digest shows whether the cached catalog is current.
+Result<std::shared_ptr<const proto::SnapshotCatalog>> SnapshotMeta::CatalogOf(const meta::Inode& dir) {
+  constexpr size_t kMaxCachedCatalogs = 64;
+  if (const MutexLock lock(mu_);
+      catalogs_.contains(dir.id) && catalogs_[dir.id]->version() == dir.snapshots_digest)
+    return catalogs_[dir.id];
+  ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalog(client_, dir.id));
+  const MutexLock lock(mu_);
+  if (catalogs_.size() >= kMaxCachedCatalogs) catalogs_.clear();
+  return catalogs_[dir.id] = std::make_shared<const proto::SnapshotCatalog>(std::move(catalog));
+}
+
+Result<std::vector<SnapshotMeta::Named>> SnapshotMeta::ListSnapshots(InodeId dir, bool with_whole,
+                                                                     std::optional<std::string_view> only) {
+  std::vector<Named> all;
+  std::set<std::string> names;
+  const auto add = [&](const proto::SnapshotCatalog& catalog, InodeId owner, InodeId below) {
+    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
+      if (IsVisible(snapshot) && (!only || snapshot.name() == *only) && names.insert(snapshot.name()).second)
+        all.push_back({snapshot, owner, below});
+    }
+  };
+  bool in_mount = true;
+  for (int depth = 0; dir && depth < meta::kMaxAncestorWalk && (!only || all.empty()); ++depth) {
+    const Result<meta::Inode> inode = live_.GetInode(dir);
+    if (!inode && (inode.error().code() == Code::kNotFound || inode.error().code() == Code::kAccessDenied))
+      break;
+    if (!inode) return Fail(inode.error());
+    if (inode->snapshots_digest != 0) {
+      ASSIGN_OR_RETURN(const auto catalog, CatalogOf(*inode));
+      add(*catalog, dir, in_mount ? dir : InodeId());
+    }
+    in_mount &= dir != live_.root();
+    dir = dir == kRootInode ? InodeId() : inode->parent;
+  }
+  if (!with_whole) return all;
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, ReadCatalog(client_));
+  add(catalog, InodeId(), InodeId());
+  return all;
+}
+
+Result<SnapshotMeta::Named> SnapshotMeta::FindSnapshot(InodeId dir, std::string_view name) {
+  ASSIGN_OR_RETURN(const std::vector<Named> found, ListSnapshots(dir, /*with_whole=*/false, name));
+  if (!found.empty()) return found.front();
+  ASSIGN_OR_RETURN(proto::Snapshot whole, client::FindSnapshot(client_, name));
+  return Named{std::move(whole)};
 }
 
 // Each path walk through a view calls this. The name of a snapshot is cached under a lease, unlike the
 // catalog.
 Result<meta::Inode> SnapshotMeta::FindView(InodeId dir) {
   if (IsSnapshotInode(dir)) return Fail(Code::kNotFound);
+  ASSIGN_OR_RETURN(const std::vector<Named> all, ListSnapshots(dir, /*with_whole=*/false));
+  for (size_t i = 0; i < all.size(); ++i) {
+    const bool is_newest = i + 1 == all.size() || all[i + 1].owner != all[i].owner;
+    if (is_newest && FindDirectory(SnapshotId(all[i].snapshot.id()), dir, all[i].below))
+      return GetInode(Present(kViewSnapshot, dir));
+  }
   std::string name;
   {
     const MutexLock lock(mu_);
@@ -148,8 +207,8 @@ Status SnapshotMeta::MountSnapshot(std::string_view name) {
   // The first part records the mounted snapshot. Its name may belong to another snapshot by now.
   Result<Origin> first = OriginOf(MakeInodeId(kFirstSnapshotPartition, 1));
   if (!first) {
-    ASSIGN_OR_RETURN(const proto::Snapshot snapshot, FindSnapshot(client_, name));
-    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(SnapshotId(snapshot.id()), InodeId()));
+    ASSIGN_OR_RETURN(const Named named, FindSnapshot(live_.root(), name));
+    ASSIGN_OR_RETURN(const meta::Inode root, RootOf(named, InodeId()));
     first = OriginOf(root.id);
   }
   mounted_ = first->snapshot;
@@ -170,17 +229,22 @@ Result<typename Op::Reply> SnapshotMeta::ReadSnapshotsDirectory(const Op& op, In
                        .ctime = started_,
                        .parent = top ? top : root_};
   } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
-    ASSIGN_OR_RETURN(const SnapshotId id, client_.ResolveName(op.name));
-    return RootOf(id, top);
+    ASSIGN_OR_RETURN(auto found, ListSnapshots(top ? top : live_.root(), /*with_whole=*/false, op.name));
+    if (found.empty()) {
+      ASSIGN_OR_RETURN(const SnapshotId id, client_.ResolveName(op.name));
+      found.emplace_back().snapshot.set_id(id.value);
+    }
+    return RootOf(found.front(), top);
   } else if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
-    ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalog(client_));
-    std::ranges::sort(*catalog.mutable_snapshot(), {}, &proto::Snapshot::id);
+    ASSIGN_OR_RETURN(std::vector<Named> all, ListSnapshots(top ? top : live_.root()));
+    std::ranges::stable_sort(all, {}, [](const Named& named) { return named.snapshot.id(); });
     std::vector<meta::DirEntry> entries;
-    for (const proto::Snapshot& snapshot : catalog.snapshot()) {
-      const uint64_t cookie = meta::kMaxReservedCookie + snapshot.id();
-      if (!IsVisible(snapshot) || cookie <= op.cookie || entries.size() == op.max_entries) continue;
-      const auto root = RootOf(SnapshotId(snapshot.id()), top);
-      if (root) entries.push_back({snapshot.name(), {root->id, S_IFDIR >> 12}, cookie, *root});
+    for (uint64_t cookie = 0; const Named& named : all) {
+      // A directory and its ancestors can share a cut.
+      cookie = std::max(cookie + 1, meta::kMaxReservedCookie + (uint64_t{named.snapshot.id()} << 8));
+      if (cookie <= op.cookie || entries.size() == op.max_entries) continue;
+      const auto root = RootOf(named, top);
+      if (root) entries.push_back({named.snapshot.name(), {root->id, S_IFDIR >> 12}, cookie, *root});
       if (!root && root.error().code() != Code::kNotFound) return Fail(root.error());
     }
     return entries;
@@ -210,19 +274,19 @@ Result<typename Op::Reply> SnapshotMeta::Run(const Op& op) {
     Op real = op;
     if constexpr (std::is_same_v<Op, meta::ReadDirOp>) {
       real.dir = origin.inode;
-      ASSIGN_OR_RETURN(auto entries, reader_.List(origin.snapshot, real));
+      ASSIGN_OR_RETURN(auto entries, reader_->List(origin.snapshot, real));
       for (meta::DirEntry& entry : entries) {
         entry.dentry.inode = Present(origin.snapshot, entry.dentry.inode, origin.top);
         if (entry.inode.id) entry.inode = Present(origin.snapshot, std::move(entry.inode), origin.top);
       }
       return entries;
     } else if constexpr (std::is_same_v<Op, meta::LookupOp>) {
-      ASSIGN_OR_RETURN(meta::Inode inode, reader_.Lookup(origin.snapshot, origin.inode, real.name));
+      ASSIGN_OR_RETURN(meta::Inode inode, reader_->Lookup(origin.snapshot, origin.inode, real.name));
       return Present(origin.snapshot, std::move(inode), origin.top);
     } else {
       real.inode = origin.inode;
       auto reply =
-          reader_.Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
+          reader_->Read(origin.snapshot, [&](const meta::Reader& reader) { return real.Evaluate(reader); });
       if constexpr (std::is_same_v<typename Op::Reply, meta::Inode>) {
         if (reply) return Present(origin.snapshot, *std::move(reply), origin.top);
       } else if constexpr (std::is_same_v<Op, meta::GetXattrOp>) {
@@ -242,10 +306,13 @@ Result<meta::CloneReply> SnapshotMeta::Run(const meta::CloneRangeOp& op) {
   meta::CloneRangeOp real = op;
   real.from = origin.inode;
   real.from_snapshot = origin.snapshot;
+  if (!client_.confined()) return live_.Execute(real);
+  ASSIGN_OR_RETURN(const auto proofs, reader_->Prove(origin.snapshot, {&origin.inode, 1}));
+  real.from_mac = proofs.front().mac();
   auto reply = live_.Execute(real);
   if (reply || reply.error().code() != Code::kAccessDenied) return reply;
   return Fail(Code::kCrossDevice,
-              "a token for a directory cannot share data with a snapshot; copy it with cp");
+              "the metaserver does not let a token for a directory share data with a snapshot");
 }
 
 InodeId SnapshotMeta::ViewAt(InodeId parent, std::string_view name) const {
@@ -278,7 +345,7 @@ Result<std::vector<meta::ChunkRecord>> SnapshotMeta::GetChunkRecords(InodeId ino
   if (!IsSnapshotInode(inode)) return live_.GetChunkRecords(inode, offset, len);
   if (IsTrashInode(inode)) return trash_.GetChunkRecords(inode, offset, len);
   ASSIGN_OR_RETURN(const Origin origin, OriginOf(inode));
-  return reader_.GetChunkRecords(origin.snapshot, origin.inode, offset, len);
+  return reader_->GetChunkRecords(origin.snapshot, origin.inode, offset, len);
 }
 
 }  // namespace curvefs::client

@@ -18,7 +18,11 @@ class SnapshotMeta final : public MetaClient {
  public:
   // Both arguments must outlive this object.
   SnapshotMeta(MetaClient& live, SnapshotClient& client)
-      : MetaClient(live.cluster()), live_(live), client_(client), reader_(client), root_(live.root()) {}
+      : MetaClient(live.cluster()),
+        live_(live),
+        client_(client),
+        reader_(std::make_shared<SnapshotReader>(client)),
+        root_(live.root()) {}
 
   // A snapshot, a real partition, and Origin::top. The parts are numbered in the order of their first use.
   using Part = std::tuple<SnapshotId, PartitionId, InodeId>;
@@ -46,8 +50,21 @@ class SnapshotMeta final : public MetaClient {
   // The reverse of OriginOf, for an inode of a snapshot.
   InodeId Present(SnapshotId snapshot, InodeId inode, InodeId top = {});
   // Returns the directory with the real id `dir` as it was in the snapshot, without presenting its ids.
-  // Returns kNotFound if it did not exist or was outside the mounted directory.
-  Result<meta::Inode> FindDirectory(SnapshotId snapshot, InodeId dir);
+  // Returns kNotFound if it did not exist, or was outside the mounted directory or `below`.
+  Result<meta::Inode> FindDirectory(SnapshotId snapshot, InodeId dir, InodeId below = {});
+  // Has the proofs for the inodes that this object and its copies have reached.
+  SnapshotReader& reader() { return *reader_; }
+
+  struct Named {
+    proto::Snapshot snapshot;
+    InodeId owner{};  // The directory whose snapshot it is. 0: the whole file system.
+    InodeId below{};  // The same, unless that is above the mounted directory.
+  };
+  // Returns the snapshots of a live directory, of its ancestors and of the whole file system. If several have
+  // one name, the innermost hides the others. Those of directories may lack their current figures.
+  Result<std::vector<Named>> ListSnapshots(InodeId dir) { return ListSnapshots(dir, /*with_whole=*/true); }
+  // Returns the entry of that list with this name, or kNotFound.
+  Result<Named> FindSnapshot(InodeId dir, std::string_view name);
 
   Result<meta::Inode> FindView(InodeId dir) override;
   bool IsView(InodeId id) override;
@@ -106,7 +123,11 @@ class SnapshotMeta final : public MetaClient {
   Result<typename Op::Reply> ReadSnapshotsDirectory(const Op& op, InodeId top);
   InodeId ViewAt(InodeId parent, std::string_view name) const;  // Returns 0 unless the name is reserved.
   // Returns the entry of a `.snapshots` for one snapshot.
-  Result<meta::Inode> RootOf(SnapshotId id, InodeId top);
+  Result<meta::Inode> RootOf(const Named& named, InodeId top);
+  // With `only`, the result has at most the snapshot with that name.
+  Result<std::vector<Named>> ListSnapshots(InodeId dir, bool with_whole,
+                                           std::optional<std::string_view> only = {});
+  Result<std::shared_ptr<const proto::SnapshotCatalog>> CatalogOf(const meta::Inode& dir);
   void FetchProofs(SnapshotId snapshot, InodeId dir);
 
   meta::Inode Present(SnapshotId snapshot, meta::Inode inode, InodeId top);
@@ -114,7 +135,7 @@ class SnapshotMeta final : public MetaClient {
   MetaClient& live_;
   SnapshotClient& client_;
   TrashView trash_{live_};
-  SnapshotReader reader_;
+  std::shared_ptr<SnapshotReader> reader_;
   InodeId root_;
   SnapshotId mounted_;  // Set by MountSnapshot. Its inodes have mirror ids (common/base/inode_number.h).
   bool drops_privileges_ = true;
@@ -124,6 +145,8 @@ class SnapshotMeta final : public MetaClient {
   std::vector<Part> parts_ CURVEFS_GUARDED_BY(mu_);  // Indexed from kFirstSnapshotPartition.
   absl::flat_hash_map<Part, PartitionId> partition_of_ CURVEFS_GUARDED_BY(mu_);
   std::string newest_name_ CURVEFS_GUARDED_BY(mu_);  // Of the newest snapshot that FindView has seen.
+  absl::flat_hash_map<InodeId, std::shared_ptr<const proto::SnapshotCatalog>> catalogs_
+      CURVEFS_GUARDED_BY(mu_);
 };
 
 }  // namespace curvefs::client

@@ -103,14 +103,10 @@ std::shared_ptr<const SnapshotReader::Page> SnapshotReader::FindCached(SnapshotI
   return nullptr;
 }
 
-Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(SnapshotId snapshot,
-                                                                          const std::vector<Range>& ranges,
-                                                                          uint32_t page_pairs) {
-  constexpr size_t kGenerationBytes = 32 << 20, kBytesPerPage = 300;
-  constexpr Duration kMaxIdleTime = std::chrono::minutes(2);
-  proto::ReadSnapshotRequest request;
+Result<proto::ReadSnapshotResponse> SnapshotReader::Send(SnapshotId snapshot,
+                                                         const std::vector<Range>& ranges,
+                                                         proto::ReadSnapshotRequest request) {
   request.set_snapshot_id(snapshot.value);
-  request.set_max_pairs(page_pairs);
   for (const auto& [begin, end] : ranges) {
     auto& range = *request.add_range();
     range.set_begin(begin);
@@ -138,6 +134,50 @@ Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(Snapsh
                 "the inode was outside the token's directory when the snapshot was taken");
   if (response->part_size() != request.range_size() || response->part(0).until() <= ranges.front().first)
     return Fail(MalformedSnapshotPage());
+  return response;
+}
+
+Result<std::vector<proto::SubtreeProof>> SnapshotReader::Prove(SnapshotId snapshot,
+                                                               std::span<const InodeId> inodes) {
+  std::map<PartitionId, std::vector<Range>> partitions;
+  for (const InodeId inode : inodes)
+    partitions[PartitionOf(inode)].push_back(RangeOf(meta::KeyKind::kInode, inode));
+  proto::ReadSnapshotRequest request;
+  request.set_wants_proofs(true);
+  absl::flat_hash_map<uint64_t, proto::SubtreeProof> found;
+  for (const auto& [partition, ranges] : partitions) {
+    ASSIGN_OR_RETURN(const auto response, Send(snapshot, ranges, request));
+    for (const proto::SubtreeProof& proof : response.proof()) found[proof.inode_id()] = proof;
+  }
+  std::vector<proto::SubtreeProof> proofs;
+  for (const InodeId inode : inodes) proofs.push_back(found[inode.value]);
+  return proofs;
+}
+
+Result<std::vector<InodeId>> SnapshotReader::ListChanged(SnapshotId snapshot, meta::SnapshotRange range) {
+  proto::ReadSnapshotRequest request;
+  request.set_snapshot_id(snapshot.value);
+  request.mutable_changed_in()->set_from_id(range.from.value);
+  request.mutable_changed_in()->set_to_id(range.to.value);
+  ASSIGN_OR_RETURN(const auto response, client_.ReadSnapshot(PartitionId(0), std::move(request)));
+  std::vector<InodeId> inodes;
+  const MutexLock lock(mu_);
+  for (const proto::SubtreeProof& proof : response.proof()) {
+    inodes.emplace_back(proof.inode_id());
+    proofs_[{snapshot, proof.inode_id()}] = proof;
+  }
+  return inodes;
+}
+
+Result<std::shared_ptr<const SnapshotReader::Page>> SnapshotReader::Fetch(SnapshotId snapshot,
+                                                                          const std::vector<Range>& ranges,
+                                                                          uint32_t page_pairs) {
+  constexpr size_t kGenerationBytes = 32 << 20, kBytesPerPage = 300;
+  constexpr Duration kMaxIdleTime = std::chrono::minutes(2);
+  proto::ReadSnapshotRequest request;
+  request.set_max_pairs(page_pairs);
+  auto response = Send(snapshot, ranges, std::move(request));
+  if (!response) return Fail(response.error());
 
   std::shared_ptr<const Page> first;
   Cache dropped;  // Destroyed without the lock.
@@ -231,6 +271,19 @@ void SnapshotReader::PrefetchInodes(SnapshotId snapshot, std::span<const InodeId
   for (const InodeId inode : inodes)
     partitions[PartitionOf(inode)].push_back(RangeOf(meta::KeyKind::kInode, inode));
   for (auto& [partition, ranges] : partitions) (void)FetchMissing(snapshot, std::move(ranges), 0);
+}
+
+Status SnapshotReader::ForEachInode(SnapshotId snapshot, const std::vector<InodeId>& inodes,
+                                    const std::function<Status(const meta::Inode&)>& visit) {
+  constexpr size_t kBatch = 2'000;
+  for (size_t i = 0; i < inodes.size(); ++i) {
+    if (i % kBatch == 0)
+      PrefetchInodes(snapshot, std::span(inodes).subspan(i, std::min(inodes.size() - i, kBatch)));
+    ASSIGN_OR_RETURN(const meta::Inode inode,
+                     Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(inodes[i]); }));
+    RETURN_IF_ERROR(visit(inode));
+  }
+  return {};
 }
 
 std::vector<InodeId> SnapshotReader::PredictDirectories(SnapshotId snapshot, InodeId dir) {

@@ -58,6 +58,9 @@ class SnapshotReader {
   }
   // Caches up to a few thousand inodes, with one request per partition. Errors are left to their reads.
   void PrefetchInodes(SnapshotId snapshot, std::span<const InodeId> inodes);
+  // Reads any number of inodes in batches, and stops at the first error.
+  Status ForEachInode(SnapshotId snapshot, const std::vector<InodeId>& inodes,
+                      const std::function<Status(const meta::Inode&)>& visit);
   // Like ReadDirOp::Evaluate, but fetches the inodes with one request per partition. During a walk, it also
   // fetches the next directories.
   Result<std::vector<meta::DirEntry>> List(SnapshotId snapshot, const meta::ReadDirOp& op);
@@ -66,6 +69,14 @@ class SnapshotReader {
   Result<meta::Inode> Lookup(SnapshotId snapshot, InodeId dir, std::string_view name);
   Result<std::vector<meta::ChunkRecord>> GetChunkRecords(SnapshotId snapshot, InodeId file, uint64_t offset,
                                                          uint64_t len);
+
+  // These two are for a token for a directory.
+  // Returns one proof for each inode, with which the token may copy it. It must have reached them in the
+  // snapshot.
+  Result<std::vector<proto::SubtreeProof>> Prove(SnapshotId snapshot, std::span<const InodeId> inodes);
+  // Returns the inodes of partition 0 that have changed in `range`, and that the token may read in
+  // `snapshot`. Returns kTooBig if the metaserver cannot tell.
+  Result<std::vector<InodeId>> ListChanged(SnapshotId snapshot, meta::SnapshotRange range);
 
  private:
   using Page = proto::ReadSnapshotResponse::Part;
@@ -86,6 +97,9 @@ class SnapshotReader {
     mutable bool missed_ = false;
   };
 
+  // Sends the request, and again with the proofs that it turns out to need.
+  Result<proto::ReadSnapshotResponse> Send(SnapshotId snapshot, const std::vector<Range>& ranges,
+                                           proto::ReadSnapshotRequest request);
   // Fetches and caches the first page of each range, and returns that of the first. All are in one partition.
   Result<std::shared_ptr<const Page>> Fetch(SnapshotId snapshot, const std::vector<Range>& ranges,
                                             uint32_t page_pairs);

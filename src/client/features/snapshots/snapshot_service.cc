@@ -7,7 +7,16 @@
 namespace curvefs::fs {
 namespace {
 
-// The name identifies the period, so only one process succeeds in taking its snapshot.
+// Returns true for a snapshot whose creator has probably crashed. Its time is in the future if the clock has
+// been set back.
+bool IsAbandoned(const proto::Snapshot& snapshot, Timestamp now) {
+  const Duration age = std::chrono::abs(Duration(now.ns - snapshot.created_ns()));
+  if (snapshot.state() == proto::Snapshot::CREATING) return age > std::chrono::minutes(10);
+  return snapshot.kind() == proto::Snapshot::TEMPORARY && age > std::chrono::hours(24);
+}
+
+}  // namespace
+
 std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now) {
   const char* format = kind == proto::Snapshot::HOURLY  ? "hourly-%Y-%m-%d-%H"
                        : kind == proto::Snapshot::DAILY ? "daily-%Y-%m-%d"
@@ -17,19 +26,6 @@ std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now) {
   char text[64];
   return {text, std::strftime(text, sizeof text, format, ::gmtime_r(&seconds, &parts))};
 }
-
-// Returns true for a snapshot whose creator has probably crashed. Its time is in the future if the clock has
-// been set back.
-bool IsAbandoned(const proto::Snapshot& snapshot, Timestamp now) {
-  const Duration age = std::chrono::abs(Duration(now.ns - snapshot.created_ns()));
-  if (snapshot.state() == proto::Snapshot::CREATING) return age > std::chrono::minutes(10);
-  return snapshot.kind() == proto::Snapshot::TEMPORARY && age > std::chrono::hours(24);
-}
-
-struct ScheduledWork {
-  std::vector<proto::Snapshot::Kind> missing;
-  std::set<uint32_t> expired;
-};
 
 ScheduledWork FindScheduledWork(const proto::SnapshotCatalog& catalog, Timestamp now) {
   const proto::SnapshotSchedule& schedule = catalog.schedule();
@@ -53,17 +49,39 @@ ScheduledWork FindScheduledWork(const proto::SnapshotCatalog& catalog, Timestamp
   return work;
 }
 
-}  // namespace
-
-Result<proto::Snapshot> SnapshotService::Create(std::string_view name, proto::Snapshot::Kind kind) {
-  RETURN_IF_ERROR(CheckWritable());
+Result<proto::Snapshot> SnapshotService::Create(std::string_view name, proto::Snapshot::Kind kind,
+                                                InodeId dir) {
+  RETURN_IF_ERROR(dir ? options_.enable_cuts() : CheckWritable());
   RETURN_IF_ERROR(options_.flush());
   proto::Snapshot entry;
   entry.set_name(std::string(name));
   entry.set_kind(kind);
-  ASSIGN_OR_RETURN(entry, client::CreateSnapshot(client_, entry));
-  if (!name.empty()) options_.on_change(name);
+  ASSIGN_OR_RETURN(
+      entry, dir ? client::CreateSnapshotOf(client_, dir, entry) : client::CreateSnapshot(client_, entry));
+  NoteChange(name);
   return entry;
+}
+
+Status SnapshotService::Delete(const proto::Snapshot& snapshot, InodeId dir,
+                               const std::function<bool()>& cancelled) {
+  if (!dir)
+    return Delete([&](const proto::Snapshot& other) { return other.id() == snapshot.id(); }, cancelled);
+  proto::UpdateDirectoryCatalogRequest request;
+  request.set_inode_id(dir.value);
+  *request.add_remove() = snapshot;
+  RETURN_IF_ERROR(client_.UpdateDirectoryCatalog(std::move(request)));
+  NoteChange(snapshot.name());
+  return {};
+}
+
+// The cut makes every maintainer look for the catalogs of directories.
+Status SnapshotService::SetScheduleOf(InodeId dir, const proto::SnapshotSchedule& schedule) {
+  RETURN_IF_ERROR(options_.enable_cuts());
+  proto::UpdateDirectoryCatalogRequest request;
+  request.set_inode_id(dir.value);
+  *request.mutable_schedule() = schedule;
+  RETURN_IF_ERROR(client_.UpdateDirectoryCatalog(std::move(request)));
+  return client::WithNewCut(client_, [](SnapshotId) { return Status(); });
 }
 
 Status SnapshotService::Delete(const std::function<bool(const proto::Snapshot&)>& which,

@@ -3,20 +3,38 @@
 #pragma once
 
 #include <atomic>
+#include <set>
 
+#include "client/features/snapshots/remove_tree.h"
 #include "client/features/snapshots/snapshots.h"
 
 namespace curvefs::fs {
 
+// A clone counts as abandoned if its creator has not renewed its entry in the directory's catalog for this
+// long.
+inline constexpr Duration kCloneLifetime = std::chrono::seconds(30);
+
+// The name identifies the period, so only one process succeeds in taking its snapshot.
+std::string ScheduledName(proto::Snapshot::Kind kind, Timestamp now);
+
+struct ScheduledWork {
+  std::vector<proto::Snapshot::Kind> missing;
+  std::set<uint32_t> expired;
+};
+ScheduledWork FindScheduledWork(const proto::SnapshotCatalog& catalog, Timestamp now);
+
 class SnapshotService {
  public:
   struct Options {
-    // If it fails, so does every modification.
+    // If it fails, so does every modification of the snapshots of the whole file system.
     std::function<Status()> check_writable = [] { return Status(); };
     // Commits the dirty data of this process.
     std::function<Status()> flush = [] { return Status(); };
     // Called after a snapshot with this name has been created or deleted.
     std::function<void(std::string_view)> on_change = [](std::string_view) {};
+    // Called before a cut is taken, which needs a newer format.
+    std::function<Status()> enable_cuts = [] { return Status(); };
+    RemovalWatcher on_removed{};  // See TreeRemoval.
   };
 
   // `client` must outlive the service.
@@ -28,14 +46,23 @@ class SnapshotService {
 
   client::SnapshotClient& client() { return client_; }
   Status CheckWritable() const { return options_.check_writable(); }
+  Status CheckCancelled() const { return cancelled_ ? Code::kInterrupted : Code::kOk; }
+  void NoteChange(std::string_view name) const {
+    if (!name.empty()) options_.on_change(name);
+  }
+  const RemovalWatcher& removal_watcher() const { return options_.on_removed; }
 
-  // First commits the dirty data of this process.
-  Result<proto::Snapshot> Create(std::string_view name, proto::Snapshot::Kind kind);
+  // Takes a snapshot of the whole file system, or of `dir`. First commits the dirty data of this process.
+  Result<proto::Snapshot> Create(std::string_view name, proto::Snapshot::Kind kind, InodeId dir = {});
+  // Deletes a snapshot of the whole file system, or of `dir`. A later sweep frees the objects of the latter.
+  Status Delete(const proto::Snapshot& snapshot, InodeId dir,
+                const std::function<bool()>& cancelled = nullptr);
   // Deletes the snapshots that match, and queues their objects for deletion. If `cancelled`, which may be
   // null, interrupts that, FollowSchedule finishes it.
   Status Delete(const std::function<bool(const proto::Snapshot&)>& which,
                 const std::function<bool()>& cancelled = nullptr);
   Status UpdateSchedule(const std::function<void(proto::SnapshotSchedule&)>& change);
+  Status SetScheduleOf(InodeId dir, const proto::SnapshotSchedule& schedule);
 
   // Returns the time until FollowSchedule has work, which may be 0 or Duration::max().
   Duration TimeUntilDue(const proto::SnapshotCatalog& catalog) const;

@@ -57,15 +57,18 @@ Status UpdateNewEntry(SnapshotClient& client, Snapshot* entry,
   return {};
 }
 
+Status CaptureTimedOut(const Status& cause) {
+  return {
+      Code::kUnavailable,
+      fmt::format("cannot pause all copysets for a snapshot ({}); see 'curvefs status'", cause.message())};
+}
+
 Status CaptureWithRetries(SnapshotClient& client, Consistency consistency, Snapshot* entry) {
   ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
   for (const SteadyTime until = Clock::System().Steady() + kCaptureTimeout;;) {
     const Status s = client.Capture(SnapshotId(entry->id()), std::string(secret.view()), consistency);
     if (s.code() != Code::kStale) return s;
-    if (Clock::System().Steady() >= until)
-      return {
-          Code::kUnavailable,
-          fmt::format("cannot pause all copysets for a snapshot ({}); see 'curvefs status'", s.message())};
+    if (Clock::System().Steady() >= until) return CaptureTimedOut(s);
     SleepFor(std::chrono::milliseconds(50));
     RETURN_IF_ERROR(UpdateNewEntry(client, entry, [](SnapshotCatalog& catalog, Snapshot& e) {
       catalog.set_last_id(catalog.last_id() + 1);
@@ -73,22 +76,6 @@ Status CaptureWithRetries(SnapshotClient& client, Consistency consistency, Snaps
       NoteStrayMarkers(catalog);
     }));
   }
-}
-
-// Calls `visit` with each version of the partition and the id of the previous version of the same record, or
-// 0.
-Status ForEachVersion(SnapshotClient& client, PartitionId partition,
-                      const std::function<Status(const meta::Version&, SnapshotId)>& visit) {
-  meta::Version previous;
-  return ForEachRecord(
-      client, SnapshotId(), partition, meta::KeyKind::kVersion,
-      [&](std::string_view key, std::string_view value) -> Status {
-        auto version = meta::DecodeVersion(key, value);
-        if (!version) return {};
-        RETURN_IF_ERROR(visit(*version, version->key == previous.key ? previous.snapshot : SnapshotId()));
-        previous = *std::move(version);
-        return {};
-      });
 }
 
 Status MeasurePartition(SnapshotClient& client, PartitionId partition,
@@ -143,8 +130,7 @@ Status MeasurePartition(SnapshotClient& client, PartitionId partition,
 }  // namespace
 
 bool IsVisible(const Snapshot& snapshot) {
-  return snapshot.state() == Snapshot::READY && snapshot.kind() != Snapshot::BACKUP &&
-         snapshot.kind() != Snapshot::TEMPORARY;
+  return snapshot.state() == Snapshot::READY && snapshot.kind() < Snapshot::BACKUP;
 }
 
 bool IsContainedIn(const Snapshot& snapshot, SnapshotId backup) {
@@ -164,14 +150,16 @@ Status CheckSnapshotName(std::string_view name) {
               kMaxSnapshotName)};
 }
 
-Result<SnapshotCatalog> ReadCatalog(SnapshotClient& client) {
+Result<SnapshotCatalog> ReadCatalog(SnapshotClient& client, InodeId dir) {
+  const FsId fs = client.context().fs;
+  const std::string key = dir ? meta::DirectoryCatalogKey(fs, dir) : meta::CatalogKey(fs);
   SnapshotCatalog catalog;
-  RETURN_IF_ERROR(ForEachRecord(client, SnapshotId(), PartitionId(0), meta::KeyKind::kCatalog,
-                                [&](std::string_view, std::string_view value) {
-                                  return catalog.ParseFromString(std::string(value))
-                                             ? Status()
-                                             : Status(Code::kCorrupt, "the list of snapshots is malformed");
-                                }));
+  RETURN_IF_ERROR(ForEachRecordIn(client, SnapshotId(), PartitionOf(dir), {{key, key + '\0'}},
+                                  [&](std::string_view, std::string_view value) {
+                                    return catalog.ParseFromString(std::string(value))
+                                               ? Status()
+                                               : Status(Code::kCorrupt, "the list of snapshots is malformed");
+                                  }));
   return catalog;
 }
 
@@ -236,6 +224,46 @@ Result<Snapshot> CreateSnapshot(SnapshotClient& client, Snapshot entry,
     return Status();
   });
   return Fail(s);
+}
+
+Status WithNewCut(SnapshotClient& client, const std::function<Status(SnapshotId)>& use) {
+  for (const SteadyTime until = Clock::System().Steady() + kCaptureTimeout;;
+       SleepFor(std::chrono::milliseconds(20))) {
+    const Result<SnapshotId> cut = client.TakeCut();
+    const Status s = cut ? use(*cut) : cut.error();
+    if (s.code() != Code::kStale) return s;
+    if (Clock::System().Steady() >= until) return CaptureTimedOut(s);
+  }
+}
+
+Result<Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, Snapshot entry) {
+  RETURN_IF_ERROR(client.RecallBelow(dir));
+  RETURN_IF_ERROR(WithNewCut(client, [&](SnapshotId cut) {
+    entry.set_id(cut.value);
+    entry.set_created_ns(client.Now().ns);
+    proto::UpdateDirectoryCatalogRequest request;
+    request.set_inode_id(dir.value);
+    *request.add_add() = entry;
+    return client.UpdateDirectoryCatalog(std::move(request));
+  }));
+  return entry;
+}
+
+Status ForEachVersion(SnapshotClient& client, PartitionId partition,
+                      const std::function<Status(const meta::Version&, SnapshotId)>& visit,
+                      std::optional<meta::KeyKind> kind) {
+  std::string prefix = meta::KindPrefix(client.context().fs, partition, meta::KeyKind::kVersion);
+  if (kind) prefix += static_cast<char>(*kind);
+  meta::Version previous;
+  return ForEachRecordIn(
+      client, SnapshotId(), partition, {{prefix, kv::PrefixEnd(prefix)}},
+      [&](std::string_view key, std::string_view value) -> Status {
+        auto version = meta::DecodeVersion(key, value);
+        if (!version) return {};
+        RETURN_IF_ERROR(visit(*version, version->key == previous.key ? previous.snapshot : SnapshotId()));
+        previous = *std::move(version);
+        return {};
+      });
 }
 
 Status MarkDeleted(SnapshotClient& client, const std::function<bool(const Snapshot&)>& which) {

@@ -9,11 +9,13 @@
 #include <string>
 
 #include "client/features/snapshots/snapshot_reader.h"
+#include "meta/model/snapshots.h"
+#include "meta/proto/shared_numbers.h"
 
 namespace curvefs::client {
 
 inline constexpr int kMaxSnapshots = 1'000;  // Including those of backups.
-inline constexpr size_t kMaxSnapshotName = 128;
+using proto::kMaxSnapshotName;
 
 // Returns whether the snapshot is complete and appears in /.snapshots.
 bool IsVisible(const proto::Snapshot& snapshot);
@@ -22,7 +24,8 @@ bool IsContainedIn(const proto::Snapshot& snapshot, SnapshotId backup);
 // Returns kInvalid unless a user may give a snapshot this name.
 Status CheckSnapshotName(std::string_view name);
 
-Result<proto::SnapshotCatalog> ReadCatalog(SnapshotClient& client);
+// Returns the catalog of the whole file system, or that of `dir`.
+Result<proto::SnapshotCatalog> ReadCatalog(SnapshotClient& client, InodeId dir = {});
 // Returns the visible snapshot with this name, or kNotFound.
 Result<proto::Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name);
 // Applies `change`, again if another client was faster. If `change` fails, nothing is written.
@@ -36,6 +39,18 @@ Result<proto::Snapshot> CreateSnapshot(
     SnapshotClient& client, proto::Snapshot entry,
     const std::function<Status(const proto::SnapshotCatalog&)>& precondition = nullptr,
     Consistency consistency = Consistency::kComplete);
+
+// Takes a snapshot of a directory with the name and kind of `entry`. It lacks this process's dirty data. The
+// errors are those of CreateSnapshot and of UpdateDirectoryCatalogRequest.
+Result<proto::Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, proto::Snapshot entry);
+// Takes a cut, and passes it to `use`. Starts again for a while if either returns kStale.
+Status WithNewCut(SnapshotClient& client, const std::function<Status(SnapshotId)>& use);
+
+// Calls `visit` with each version of the partition, or those of one kind of record, and with the id of the
+// previous version of the same record, or 0.
+Status ForEachVersion(SnapshotClient& client, PartitionId partition,
+                      const std::function<Status(const meta::Version&, SnapshotId)>& visit,
+                      std::optional<meta::KeyKind> kind = std::nullopt);
 
 // Hides the snapshots that match. PurgeSnapshots releases their space once no retained backup contains them.
 Status MarkDeleted(SnapshotClient& client, const std::function<bool(const proto::Snapshot&)>& which);

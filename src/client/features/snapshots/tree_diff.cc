@@ -57,7 +57,7 @@ class TreeComparison {
       : meta_(meta),
         client_(client),
         data_(data),
-        reader_(client),
+        reader_(meta.reader()),
         from_(from),
         to_(to),
         only_(only),
@@ -122,14 +122,14 @@ class TreeComparison {
     return linked;
   }
 
-  // Returns an inode with id 0 if the snapshot has none.
+  // Returns an inode with id 0 if the snapshot has none, or none inside the token's directory.
   Result<meta::Inode> Find(SnapshotId snapshot, InodeId id) {
     if (missing_partitions_.contains(std::pair(snapshot, PartitionOf(id)))) return meta::Inode();
     auto inode = reader_.Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(id); });
     if (!inode && inode.error().code() == Code::kStale)
       missing_partitions_.emplace(snapshot, PartitionOf(id));
-    if (!inode && inode.error().code() != Code::kNotFound && inode.error().code() != Code::kStale)
-      return inode;
+    const Code code = StatusOnly(inode).code();
+    if (code != Code::kNotFound && code != Code::kStale && code != Code::kAccessDenied) return inode;
     return inode.value_or(meta::Inode());
   }
 
@@ -149,6 +149,12 @@ class TreeComparison {
     std::vector<InodeId> inodes;
     const auto [first, last] = std::minmax(from_.snapshot, to_.snapshot);
     ASSIGN_OR_RETURN(const auto partitions, client_.ListPartitions());
+    if (client_.confined()) {
+      // No metaserver knows which changes in its partition lie below a directory in another one.
+      const auto own =
+          partitions.size() == 1 ? reader_.ListChanged(to_.snapshot, {first, last}) : Fail(Code::kTooBig);
+      return own ? Mark(*own) : own.error().code() == Code::kTooBig ? MarkAll() : own.error();
+    }
     for (const PartitionId partition : partitions) {
       RETURN_IF_ERROR(client::ForEachChangedKey(client_, partition, {first, last}, [&](std::string_view raw) {
         // Within one tick of the clock, a change of a name or an xattr can leave the inode's record as it
@@ -161,6 +167,24 @@ class TreeComparison {
       }));
     }
     return Mark(inodes);
+  }
+
+  // The listings also give the reader the proofs for all inodes of both trees.
+  Status MarkAll() {
+    for (const TreeVersion& tree : {from_, to_}) {
+      absl::flat_hash_set<InodeId> seen;
+      for (std::vector<InodeId> stack{tree.top}; !stack.empty();) {
+        const InodeId dir = stack.back();
+        stack.pop_back();
+        ASSIGN_OR_RETURN(const Listing entries, List(tree.snapshot, dir, dir == tree.top ? only_ : ""));
+        for (const auto& [name, entry] : entries) {
+          changed_.insert(entry.inode);
+          if (entry.type == S_IFDIR >> 12 && seen.insert(entry.inode).second) stack.push_back(entry.inode);
+        }
+        RETURN_IF_ERROR(check_cancelled_());
+      }
+    }
+    return {};
   }
 
   // Marks the inodes, and the directories above each of their names in `to_`.
@@ -178,7 +202,7 @@ class TreeComparison {
       reader_.PrefetchInodes(to_.snapshot, batch);
       for (const InodeId id : batch) {
         ASSIGN_OR_RETURN(const meta::Inode inode, Find(to_.snapshot, id));
-        mark(inode.parent);
+        if (id != to_.top) mark(inode.parent);
         if ((inode.flags & meta::kHasLinks) == 0) continue;
         ASSIGN_OR_RETURN(const Records links, ReadRecords(to_.snapshot, meta::KeyKind::kLink, id));
         const std::string prefix = meta::InodePrefix(client_.context().fs, meta::KeyKind::kLink, id);
@@ -381,7 +405,7 @@ class TreeComparison {
   client::SnapshotMeta& meta_;
   client::SnapshotClient& client_;
   data::DataCache& data_;
-  client::SnapshotReader reader_;
+  client::SnapshotReader& reader_;
   const TreeVersion from_, to_;
   const std::string& only_;
   const std::function<Status()>& check_cancelled_;
@@ -406,13 +430,7 @@ std::string TreeDiff::PathAfter(const TreeEntry& entry) const {
 Result<TreeDiff> DiffTrees(client::SnapshotMeta& meta, client::SnapshotClient& client, data::DataCache& data,
                            TreeVersion from, TreeVersion to, const std::string& only,
                            const std::function<Status()>& check_cancelled) {
-  ASSIGN_OR_RETURN(TreeDiff diff, TreeComparison(meta, client, data, from, to, only, check_cancelled).Run());
-  // The records of a snapshot that was deleted meanwhile have looked like those of a newer partition.
-  for (const SnapshotId id : {from.snapshot, to.snapshot}) {
-    RETURN_IF_ERROR(client::ForEachRecord(client, id, PartitionId(0), meta::KeyKind::kPartition,
-                                          [](auto, auto) { return Status(); }));
-  }
-  return diff;
+  return TreeComparison(meta, client, data, from, to, only, check_cancelled).Run();
 }
 
 }  // namespace curvefs::fs

@@ -59,8 +59,9 @@ struct TreeDiff {
 // the tree counts as added or removed.
 //
 // The time depends on the changes in the whole file system, and on the size of the changed directories.
-// Returns kTooBig above four million changes, and any error of `check_cancelled`. Needs a token for the whole
-// file system.
+// Returns kTooBig above four million changes, and any error of `check_cancelled`. A token for a directory has
+// to compare all entries if the file system has several partitions. The result is valid only if both
+// snapshots still exist afterward.
 Result<TreeDiff> DiffTrees(client::SnapshotMeta& meta, client::SnapshotClient& client, data::DataCache& data,
                            TreeVersion from, TreeVersion to, const std::string& only,
                            const std::function<Status()>& check_cancelled);

@@ -50,7 +50,7 @@ Result<InodeId> AddCopy(Txn& txn, Inode* parent, std::string_view name, InodeCon
   copy.nlink = copy.is_dir() ? 2 : 1;
   if (copy.is_dir()) copy.length = 0;
   copy.parent = InodeId();
-  copy.bytes = copy.tombstones = 0;
+  copy.snapshots_digest = copy.snapshot_bytes = copy.bytes = copy.tombstones = 0;
   copy.flags &= ~uint32_t{kHasLinks | kHasQuota | kProtectionFlags | kRetired};
   copy.ctime = copy.btime = txn.now();
   for (auto& [xattr, value] : contents.xattrs)

@@ -129,6 +129,7 @@ struct CloneRangeOp {
   bool kill_suid_gid = false;
   // If set, `from` is read in this snapshot. Evaluate cannot do that, so the client uses a loan (loans.h).
   SnapshotId from_snapshot;
+  std::string_view from_mac{};  // See RunTransactionRequest.source_mac.
 
   using Reply = CloneReply;
   OpFlags flags() const { return {.file_data = true, .needs_intact_locks = true}; }

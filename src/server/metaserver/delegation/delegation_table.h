@@ -117,7 +117,10 @@ class DelegationTable {
 
   // While the copyset is draining for a snapshot, it grants no delegations and prepares no transactions.
   void BeginDraining() { draining_until_ = clock_.Steady() + std::chrono::seconds(1); }
-  void EndDraining() { draining_until_ = no_grants_until_ = no_tenants_until_ = {}; }
+  void EndDraining(bool recalled = true) {
+    draining_until_ = {};
+    if (recalled) no_grants_until_ = no_tenants_until_ = {};
+  }
   bool draining() const { return clock_.Steady() < draining_until_; }
 
   // See ContentionTracker::NoteWriter.

@@ -50,7 +50,7 @@ enum Rule {
   kListedDirectory,  // Like kDirectory, with the same replacement.
   kWrittenInode,     // Like kListedInode, but retains the id of a missing inode.
   kDeletionTime,     // Is moved back if it is in the future, so that the tombstone expires.
-  // Only the catalog and single sources are read live. ReadSnapshot confines the rest by the snapshot's tree.
+  // Only catalogs and single sources are read live. ReadSnapshot confines the rest by the snapshot's tree.
   kSnapshotRanges,
 
   // These are enforced where the value is used.
@@ -60,6 +60,9 @@ enum Rule {
   kOperation,    // A part of a nested request, which passes through this table.
   kSameFile,     // meta::AppendChunks requires the inode of the enclosing message.
   kVolumeSpace,  // Any space; see kVolumeUsers.
+  kProven,       // A source in a snapshot needs a SubtreeProof. A list of changes has only readable inodes.
+  kOwnEntry,     // The value only selects or describes an entry of the enclosing directory.
+  kRecalled,     // Only the delegations inside the subtree are recalled.
 };
 
 struct Row {
@@ -120,20 +123,32 @@ std::vector<Row> Table() {
       {{"CloneEntries"},
        kUnsquashed,
        {{"parent_inode_id", kDirectory},
-        {"snapshot_id", kUnset},
+        {"snapshot_id", kProven},
+        {"proof", kProven},
         {"name", kName},
         {"inode_id", kListedInode}}},
+      {{"RemoveEntries"}, kAll, {{"parent_inode_id", kDirectory}, {"name", kName}, {"inode_id", kOwnEntry}}},
+      {{"RecallDelegations"}, kAll, {{"inode_id", kRecalled}}},
+      {{"UpdateDirectoryCatalog"},
+       kAll,
+       {{"inode_id", kDirectory},
+        {"add", kOwnEntry},
+        {"remove", kOwnEntry},
+        {"schedule", kOwnEntry},
+        {"measured", kUnset},
+        {"snapshot", kUnset},
+        {"charged_bytes", kUnset}}},
       {{"ReadSnapshot"},
        kAll,
        {{"snapshot_id", kValue},
         {"range", kSnapshotRanges},
         {"proof", kSnapshotRanges},
         {"pin", kUnset},
-        {"changed_in", kUnset},
+        {"changed_in", kProven},
         {"cursor", kValue}}},
       {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
-      {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration"}, kAll},
+      {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration", "TakeCut"}, kAll},
 
       {{"OpenSession", "RenewSession", "CloseSession"}, kAll, {{"owner", kValue}, {"replayed_term", kValue}}},
       {{"CloseInode"}, kAll, {{"inode_id", kOwnSession}}},
@@ -162,7 +177,8 @@ std::vector<Row> Table() {
        {{"method", kOperation},
         {"request", kOperation},
         {"reserved_inode_id", kOperation},
-        {"snapshot_id", kUnset},
+        {"snapshot_id", kProven},
+        {"source_mac", kProven},
         {"session", kOwnSession}}},
   };
 }
@@ -279,14 +295,7 @@ struct Checker {
             std::min(fields.GetInt64(*message, field), target.copyset->now().ns + kMaxClockSkew.count()));
         return {};
       case kSnapshotRanges:
-        for (const auto& in = static_cast<proto::ReadSnapshotRequest&>(*message);
-             const auto& range : in.range()) {
-          const meta::KeyKind kind = meta::KindOfKey(range.begin());
-          const bool one_source = kind == meta::KeyKind::kSource && range.end() == range.begin() + '\0';
-          if (in.snapshot_id() == 0 && kind != meta::KeyKind::kCatalog && !one_source)
-            return NeedsFullTokenError();
-        }
-        return {};
+        return CheckLiveRanges(static_cast<proto::ReadSnapshotRequest&>(*message));
       default:
         break;
     }
@@ -307,6 +316,20 @@ struct Checker {
       }
     }
     return {};
+  }
+
+  Status CheckLiveRanges(const proto::ReadSnapshotRequest& in) const {
+    if (in.snapshot_id() != 0) return {};
+    for (const auto& range : in.range()) {
+      meta::ParsedKey key;
+      const bool single = meta::ParseKey(range.begin(), &key) && range.end() == range.begin() + '\0';
+      if (single && key.kind == meta::KeyKind::kDirectoryCatalog) {
+        RETURN_IF_ERROR(tree.IsAncestorOfTop(key.inode) ? Status() : tree.CheckDirectory(key.inode));
+      } else if (key.kind != meta::KeyKind::kCatalog && (!single || key.kind != meta::KeyKind::kSource)) {
+        return NeedsFullTokenError();
+      }
+    }
+    return in.has_changed_in() ? NeedsFullTokenError() : Status();
   }
 
   Status CheckInode(const Message& message, InodeId inode, Rule rule) const {

@@ -119,6 +119,7 @@ class DelegatedBatch {
       return TooManyItems("operations", kMaxDelegatedOperations);
     if (static_cast<size_t>(in.returned_inode_id_size()) > kMaxSessionDelegations)
       return TooManyItems("delegations", kMaxSessionDelegations);
+    txn_.AllowRemovalOfSnapshots();
     for (const auto& operation : in.operation()) {
       const InodeId new_inode(operation.new_inode_id());
       if (new_inode) RETURN_IF_ERROR(records_.ConsumeInodeId(new_inode));

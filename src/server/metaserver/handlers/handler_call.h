@@ -227,6 +227,9 @@ std::vector<MetaMethod> UsageMethods();
 std::vector<MetaMethod> SpaceMethods();
 std::vector<MetaMethod> RepairMethods();
 
+// Returns kAccessDenied unless the proof shows that its inode was below `top` in the snapshot.
+Status CheckProof(const Reader& reader, SnapshotId snapshot, InodeId top, const proto::SubtreeProof& proof);
+
 // These also run as parts of delegated batches and of transactions.
 Status AppendChunks(const MetaTarget&, Txn&, const proto::AppendChunksRequest&, proto::AppendChunksResponse*);
 Status ReplaceChunks(const MetaTarget&, Txn&, const proto::ReplaceChunksRequest&,

@@ -53,6 +53,8 @@ struct MetaTarget {
   bool peer = false;            // Another metaserver has sent the request, so it has no token.
   // Continues a RunTransaction that needs other copysets. May be null.
   std::function<void(TransactionJob, ReplyCallback)> drive;
+  // Continues a TakeCut, given the partitions of this copyset. May be null.
+  std::function<void(std::vector<PartitionId>, ReplyCallback)> cut;
 };
 
 struct MetaMethod {

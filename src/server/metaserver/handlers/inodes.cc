@@ -173,7 +173,9 @@ Status ReplaceChunks(const MetaTarget&, Txn& txn, const proto::ReplaceChunksRequ
 
 Status LendRange(const MetaTarget& target, Txn& txn, const proto::LendRangeRequest& in,
                  proto::LendRangeResponse* out) {
-  const InodeId file(in.inode_id());
+  const InodeId file(in.has_proof() ? in.proof().inode_id() : in.inode_id());
+  if (in.has_proof())
+    RETURN_IF_ERROR(CheckProof(txn, SnapshotId(in.snapshot_id()), InodeId(in.top_inode_id()), in.proof()));
   CloneSource source(txn, target.copyset->state_machine().view());
   RETURN_IF_ERROR(source.UseSnapshot(PartitionOf(file), SnapshotId(in.snapshot_id())));
   std::vector<ObjectId> ids;

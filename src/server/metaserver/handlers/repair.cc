@@ -26,6 +26,7 @@ bool MayWrite(meta::KeyKind kind) {
     case meta::KeyKind::kQuota:
     case meta::KeyKind::kSource:
     case meta::KeyKind::kCatalog:
+    case meta::KeyKind::kDirectoryCatalog:
     case meta::KeyKind::kMarker:
     case meta::KeyKind::kVersion:
     case meta::KeyKind::kPin:

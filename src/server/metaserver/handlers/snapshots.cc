@@ -4,7 +4,9 @@
 #include "common/base/format.h"
 #include "common/net/token.h"
 #include "meta/copyset/snapshot_calls.h"
+#include "meta/copyset/space.h"
 #include "meta/model/delegation.h"
+#include "meta/model/snapshot_retention.h"
 #include "server/metaserver/handlers/handler_call.h"
 
 namespace curvefs::metaserver::calls {
@@ -40,6 +42,13 @@ Status UnpinState(const MetaTarget& target, const meta::Reader&, const proto::Un
   return {};
 }
 
+// The input has a fixed length, so prefixing the secret is a secure MAC.
+std::string MacOf(std::string secret, InodeId top, InodeId inode) {
+  PutBe(&secret, top.value, 8);
+  PutBe(&secret, inode.value, 8);
+  return net::TokenHash(secret);
+}
+
 // Confines the reads of one request to the directory `top` as it was in the snapshot.
 //
 // An inode is inside if its ancestors in this partition lead to `top`, or to an inode for which the client
@@ -53,10 +62,10 @@ class SnapshotSubtree {
   Status Check(const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) {
     inside_ = {top_};
     for (const auto& proof : in.proof()) {
-      if (proof.mac() == MacOf(InodeId(proof.inode_id()))) inside_.emplace(proof.inode_id());
+      if (proof.mac() == MacOf(secret_, top_, InodeId(proof.inode_id()))) inside_.emplace(proof.inode_id());
     }
     for (const auto& range : in.range()) {
-      const InodeId inode = meta::OwnerOfKey(reader_.fs().fs, range.begin());
+      const InodeId inode = meta::SnapshotOwnerOf(range.begin());
       if (!inode || range.end() > kv::PrefixEnd(range.begin().substr(0, meta::kInodePrefix)))
         return {Code::kAccessDenied, "a token for a directory may read a snapshot only inode by inode"};
       RETURN_IF_ERROR(CheckInode(inode, out));
@@ -64,27 +73,51 @@ class SnapshotSubtree {
     return {};
   }
 
-  void AddProofs(proto::ReadSnapshotResponse* out) const {
+  void AddProofs(const proto::ReadSnapshotRequest& in, proto::ReadSnapshotResponse* out) const {
+    for (const auto& range : in.range()) {
+      if (in.wants_proofs()) AddProof(meta::SnapshotOwnerOf(range.begin()), out);
+    }
     for (const auto& part : out->part()) {
       for (const auto& pair : part.pair()) {
         if (meta::KindOfKey(pair.key()) != meta::KeyKind::kDentry) break;
         const InodeId child = meta::DecodeDentry(pair.value()).value_or(meta::Dentry()).inode;
         const InodeId dir = meta::OwnerOfKey(reader_.fs().fs, pair.key());
-        if (reader_.GetInode(child).value_or(meta::Inode()).parent == dir) continue;
-        auto* proof = out->add_proof();
-        proof->set_inode_id(child.value);
-        proof->set_mac(MacOf(child));
+        if (reader_.GetInode(child).value_or(meta::Inode()).parent != dir) AddProof(child, out);
       }
     }
   }
 
+  // A cursor would reveal the keys of other tenants, so the list must fit into one request.
+  Status ProveChanged(const MetaTarget& target, const proto::ReadSnapshotRequest& in,
+                      proto::ReadSnapshotResponse* out) const {
+    constexpr int kMaxPages = 8;
+    std::set<InodeId> changed;
+    std::optional<std::string> cursor = "";
+    for (int page = 0; cursor; ++page) {
+      if (page == kMaxPages) return {Code::kTooBig, "there are too many changes for one request"};
+      ASSIGN_OR_RETURN(
+          cursor,
+          IndexOf(target).VisitKeys(
+              target.copyset->state_machine().view(), target.fs, PartitionId(in.header().partition_id()),
+              {SnapshotId(in.changed_in().from_id()), SnapshotId(in.changed_in().to_id())}, *cursor,
+              [&](std::string_view key) { changed.insert(meta::SnapshotOwnerOf(key)); }));
+    }
+    const meta::Subtree tree = meta::Subtree::Below(reader_, top_);
+    for (const InodeId inode : changed) {
+      if (!inode || reader_.GetInode(inode).value_or(meta::Inode()).nlink == 0) continue;
+      const Status inside = tree.CheckInode(inode);
+      if (inside.ok()) AddProof(inode, out);
+      if (!inside.ok() && inside.code() != Code::kAccessDenied)
+        return {Code::kTooBig, "the changes cannot be attributed within one request"};
+    }
+    return {};
+  }
+
  private:
-  // The input has a fixed length, so prefixing the secret is a secure MAC.
-  std::string MacOf(InodeId inode) const {
-    std::string input = secret_;
-    PutBe(&input, top_.value, 8);
-    PutBe(&input, inode.value, 8);
-    return net::TokenHash(input);
+  void AddProof(InodeId inode, proto::ReadSnapshotResponse* out) const {
+    auto* proof = out->add_proof();
+    proof->set_inode_id(inode.value);
+    proof->set_mac(MacOf(secret_, top_, inode));
   }
 
   Status CheckInode(InodeId inode, proto::ReadSnapshotResponse* out) {
@@ -123,18 +156,22 @@ Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
   }
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
-  if (!target.subdir || in.snapshot_id() == 0)
-    return metaserver::ReadSnapshot(reader, IndexOf(target), in, out);
+  if (!target.subdir || in.snapshot_id() == 0) {
+    RETURN_IF_ERROR(metaserver::ReadSnapshot(reader, IndexOf(target), in, out));
+    if (target.subdir) out->clear_changes();
+    return {};
+  }
   proto::ReadSnapshotRequest empty;
   ASSIGN_OR_RETURN(const InodeId top, Confine(target, reader, in.header().session_id(), &empty));
   ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
                    meta::GetMarker(reader, partition, SnapshotId(in.snapshot_id())));
   const meta::SnapshotView view(reader.view(), partition, std::move(marker));
   SnapshotSubtree subtree(view, reader.fs(), top);
+  if (in.has_changed_in()) return subtree.ProveChanged(target, in, out);
   RETURN_IF_ERROR(subtree.Check(in, out));
   if (out->missing_proof_size() > 0) return {};
   RETURN_IF_ERROR(metaserver::ReadSnapshot(reader, IndexOf(target), in, out));
-  subtree.AddProofs(out);
+  subtree.AddProofs(in, out);
   return {};
 }
 
@@ -167,12 +204,14 @@ Status UpdateSnapshots(const MetaTarget& target, meta::Txn& txn, const proto::Up
 
 void PinState(const MetaTarget& target, std::shared_ptr<proto::PinStateRequest> request,
               ReplyCallback reply) {
-  if (request->drain() && !request->committed_only()) {
-    if (const Status s = target.copyset->Drain(target.fs); !s.ok()) return reply(FailureOf(target, s));
+  if (request->for_cut() || (request->drain() && !request->committed_only())) {
+    if (const Status s = target.copyset->Drain(target.fs, !request->for_cut()); !s.ok())
+      return reply(FailureOf(target, s));
   }
   target.copyset->PinState(
       OwnerOf(target), request->header().session_id(), std::chrono::milliseconds(request->hold_ms()),
-      !request->committed_only(), [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
+      !request->committed_only() && !request->for_cut(),
+      [target, reply = std::move(reply)](const Result<uint64_t>& pin) {
         if (!pin) return reply(FailureOf(target, pin.error()));
         proto::PinStateResponse response;
         response.set_pin(*pin);
@@ -200,12 +239,90 @@ void CaptureSnapshot(const MetaTarget& target, std::shared_ptr<proto::UpdateSnap
     return response.SerializeAsString();
   };
   target.copyset->Mutate(target.fs, capture, ReplySender(target, std::move(reply)), kSnapshotRequest);
-  if (!request->capture().with_transactions()) target.copyset->delegations().table().EndDraining();
+  if (!request->capture().with_transactions())
+    target.copyset->delegations().table().EndDraining(/*recalled=*/!request->capture().is_cut());
   target.copyset->pins().Drop(request->capture().pin(), owner);
+}
+
+// Returns the delegations below the directory, and inside the subtree of the token.
+Result<std::vector<InodeRef>> FindDelegationsBelow(const MetaTarget& target, const meta::Reader& reader,
+                                                   InodeId dir) {
+  meta::RemoteTree* remote = target.copyset->exchange().remote_tree(target.fs);
+  const meta::Subtree below = meta::Subtree::Below(reader, dir, remote);
+  ASSIGN_OR_RETURN(const meta::Subtree allowed,
+                   meta::Subtree::At(reader, target.subdir ? std::string_view(*target.subdir) : "/", remote));
+  std::vector<InodeRef> found;
+  Status failure;
+  for (const auto& [session, holder] : target.copyset->delegations().table().holders()) {
+    for (const InodeRef delegated : holder.inodes) {
+      if (delegated.fs != target.fs) continue;
+      Status s = below.CheckInode(delegated.inode);
+      if (s.ok() && target.subdir) s = allowed.CheckInode(delegated.inode);
+      if (s.ok()) found.push_back(delegated);
+      // The loop continues, so that all ancestors in other copysets are looked up at once.
+      if (!s.ok() && s.code() != Code::kAccessDenied && s.code() != Code::kNotFound) failure = s;
+    }
+  }
+  if (failure.code() == Code::kWrongPartition)
+    return Fail(Code::kUnavailable, "the metaserver is still loading the directory tree; retry");
+  RETURN_IF_ERROR(failure);
+  return found;
+}
+
+void RecallDelegations(const MetaTarget& target, std::shared_ptr<proto::RecallDelegationsRequest> request,
+                       ReplyCallback reply) {
+  const auto recall = [target,
+                       send = ReplySender(target, std::move(reply))](Result<std::vector<InodeRef>> found) {
+    if (!found) return send(Fail(found.error()));
+    DelegationTable& table = target.copyset->delegations().table();
+    std::erase_if(*found, [&](InodeRef inode) { return table.Find(inode) == nullptr; });
+    if (found->empty()) return send(std::string());
+    table.Recall({.inodes = {found->begin(), found->end()}}, 0,
+                 [send](const Status& s) { send(s.ok() ? Result<std::string>() : Fail(s)); });
+  };
+  const auto find = [target, request](const meta::Reader& reader) {
+    return FindDelegationsBelow(target, reader, InodeId(request->inode_id()));
+  };
+  target.copyset->Read(target.fs, find, recall, {.on_delegation = OnDelegation::kIgnore});
+}
+
+void TakeCut(const MetaTarget& target, std::shared_ptr<proto::TakeCutRequest>, ReplyCallback reply) {
+  std::vector<PartitionId> partitions;
+  const kv::View& state = target.copyset->state_machine().view();
+  Status s = !target.group->status().leads ? Code::kNotLeader
+             : !target.cut                 ? Code::kNotSupported
+                                           : meta::CheckPartitionPresent(state, target.fs, PartitionId(0));
+  if (s.ok()) {
+    s = ForEachPartition(state, [&](FsId fs, PartitionId partition) {
+      if (fs == target.fs) partitions.push_back(partition);
+      return true;
+    });
+  }
+  s.ok() ? target.cut(std::move(partitions), std::move(reply)) : reply(FailureOf(target, s));
+}
+
+Status UpdateDirectoryCatalog(const MetaTarget&, meta::Txn& txn,
+                              const proto::UpdateDirectoryCatalogRequest& in,
+                              proto::UpdateDirectoryCatalogResponse*) {
+  return metaserver::UpdateDirectoryCatalog(txn, in);
+}
+
+Status RemoveEntries(const MetaTarget&, meta::Txn& txn, const proto::RemoveEntriesRequest& in,
+                     proto::RemoveEntriesResponse* out) {
+  return metaserver::RemoveEntries(txn, in, out);
 }
 
 Status CloneEntries(const MetaTarget& target, meta::Txn& txn, const proto::CloneEntriesRequest& in,
                     proto::CloneEntriesResponse* out) {
+  proto::ReadSnapshotRequest empty;
+  ASSIGN_OR_RETURN(const InodeId top, Confine(target, txn, in.header().session_id(), &empty));
+  for (const auto& entry : in.entry()) {
+    // CloneEntries skips a source in another partition.
+    const bool is_local =
+        PartitionOf(InodeId(entry.proof().inode_id())) == PartitionOf(InodeId(in.parent_inode_id()));
+    if (target.subdir && (entry.has_proof() ? is_local : in.snapshot_id() != 0))
+      RETURN_IF_ERROR(CheckProof(txn, SnapshotId(in.snapshot_id()), top, entry.proof()));
+  }
   return metaserver::CloneEntries(txn, target.copyset->state_machine().view(), in, out);
 }
 
@@ -216,6 +333,17 @@ Status ImportEntries(const MetaTarget&, meta::Txn& txn, const proto::ImportEntri
 
 }  // namespace
 
+Status CheckProof(const meta::Reader& reader, SnapshotId snapshot, InodeId top,
+                  const proto::SubtreeProof& proof) {
+  const InodeId inode(proof.inode_id());
+  if (snapshot && inode) {
+    ASSIGN_OR_RETURN(const meta::SnapshotMarker marker,
+                     meta::GetMarker(reader, PartitionOf(inode), snapshot));
+    if (proof.mac() == MacOf(marker.secret, top, inode)) return {};
+  }
+  return {Code::kAccessDenied, "the source was outside the token's directory when the snapshot was taken"};
+}
+
 std::vector<MetaMethod> SnapshotMethods() {
   return {
       CustomMethod(MetaCall::kPinState, &PinState, /*mutates=*/true),
@@ -224,6 +352,10 @@ std::vector<MetaMethod> SnapshotMethods() {
       Method(MetaCall::kReadSnapshot, &ReadSnapshot, kSnapshotRequest),
       Method(MetaCall::kUpdateSnapshots, &UpdateSnapshots, kSnapshotRequest),
       CustomMethod(MetaCall::kCaptureSnapshot, &CaptureSnapshot, /*mutates=*/true, "CaptureSnapshot"),
+      CustomMethod(MetaCall::kRecallDelegations, &RecallDelegations, /*mutates=*/true),
+      CustomMethod(MetaCall::kTakeCut, &TakeCut, /*mutates=*/true),
+      Method(MetaCall::kUpdateDirectoryCatalog, &UpdateDirectoryCatalog),
+      Method(MetaCall::kRemoveEntries, &RemoveEntries),
       Method(MetaCall::kCloneEntries, &CloneEntries),
       Method(MetaCall::kImportEntries, &ImportEntries),
   };

@@ -199,10 +199,22 @@ class JobBuilder {
 
   Status AddClone() {
     proto::CloneRangeRequest in;
-    RETURN_IF_ERROR(Parse(&in));
+    RETURN_IF_ERROR(proto::ParseRequest(job_.request.request(), &in));
+    const InodeId from(in.from_inode_id());
+    // The lender checks a source in a snapshot.
+    const bool needs_proof = target_.subdir && job_.request.snapshot_id() != 0;
+    if (needs_proof) in.set_from_inode_id(in.to_inode_id());
+    RETURN_IF_ERROR(Authorize(&in));
     if (PartitionOf(InodeId(in.to_inode_id())) != coordinator()) return Code::kWrongPartition;
-    job_.lend.mutable_header()->set_partition_id(PartitionOf(InodeId(in.from_inode_id())).value);
-    job_.lend.set_inode_id(in.from_inode_id());
+    job_.lend.mutable_header()->set_partition_id(PartitionOf(from).value);
+    if (needs_proof) {
+      RETURN_IF_ERROR(target_.copyset->exchange().CheckPartitionKnown(job_.fs.fs, PartitionOf(from)));
+      job_.lend.mutable_proof()->set_inode_id(from.value);
+      job_.lend.mutable_proof()->set_mac(job_.request.source_mac());
+      job_.lend.set_top_inode_id(tree_->top().value);
+    } else {
+      job_.lend.set_inode_id(from.value);
+    }
     job_.lend.set_offset(in.from_offset());
     job_.lend.set_len(in.len());
     job_.lend.set_snapshot_id(job_.request.snapshot_id());

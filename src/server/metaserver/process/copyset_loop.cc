@@ -168,6 +168,10 @@ void CopysetLoop::RunMaintenance() {
   for (auto& [id, hosted] : copysets_) {
     if (late > kMaintenanceInterval) hosted->copyset->sessions().ExtendDeadlines(late);
     hosted->copyset->RunMaintenance();
+    if (const Status s =
+            hosted->copyset->state_machine().has_seen_cut() ? parts_.dir->RaiseFormatForCuts() : Status();
+        !s.ok())
+      LogWarning("failed to raise the format of the directory; will retry", {{"error", s}});
     if (parts_.driver != nullptr && hosted->group->leads()) parts_.driver->FinishAbandoned(*hosted);
   }
   if (loop_.clock().Steady() >= next_space_check_) ReopenAfterDiskFull();

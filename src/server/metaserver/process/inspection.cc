@@ -83,6 +83,8 @@ void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage
   if (catalog->schedule().has_backup_interval_s())
     out->set_backup_interval_s(catalog->schedule().backup_interval_s());
   out->set_describes_backups(true);
+  if (catalog->last_cut_id() != 0)
+    out->set_sweep_age_s(AgeInSeconds(std::max(created, {catalog->swept_ns()}), now));
   *out->mutable_backup_status() = catalog->status();
   DescribeScheduledSnapshots(*catalog, created, now, out);
 }

@@ -375,6 +375,9 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
   if (driver_ && method.number == std::to_underlying(proto::MetaCall::kRunTransaction))
     target.drive =
         std::bind_front(&TransactionDriver::Run, driver_.get(), TransactionDriver::Origin{id, fs, fs_uuid});
+  if (driver_ && method.number == std::to_underlying(proto::MetaCall::kTakeCut))
+    target.cut =
+        std::bind_front(&TransactionDriver::Cut, driver_.get(), TransactionDriver::Origin{id, fs, fs_uuid});
   target.link = std::move(link);
   hosted->copyset->session_table().CountRequest(session, fs);
   if (hosted->shared() && method.mutates) ++hosted->tenant_mutations[fs];

@@ -203,7 +203,7 @@ Status ServerDir::LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine
   const std::string path = dir_ + std::string(kDescription);
   auto text = disk_.ReadWholeFile(path, 64 << 10);
   if (text) {
-    ASSIGN_OR_RETURN(const toml::table table, Parse(*text, path, kServerDirFormat));
+    ASSIGN_OR_RETURN(const toml::table table, Parse(*text, path, kServerDirFormatWithCuts));
     const auto found = Number(table, "id");
     if (!found || *found > UINT32_MAX)
       return {Code::kCorrupt, fmt::format("{} is corrupt: it has no valid metaserver id", path)};
@@ -250,6 +250,19 @@ Status ServerDir::LoadOrCreate(MetaserverId id, std::optional<MetaEngine> engine
   }
   mds_epoch_ = *term;
   return {};
+}
+
+Status ServerDir::RaiseFormatForCuts() {
+  if (raises_format_.exchange(true)) return {};
+  const std::string path = dir_ + std::string(kDescription),
+                    old = fmt::format("\nformat = {}\n", kServerDirFormat);
+  auto text = disk_.ReadWholeFile(path, 64 << 10);
+  Status s = StatusOnly(text);
+  if (const size_t at = text ? text->find(old) : old.npos; at != old.npos)
+    s = disk_.WriteFileAtomically(
+        path, text->replace(at, old.size(), fmt::format("\nformat = {}\n", kServerDirFormatWithCuts)));
+  raises_format_ = s.ok();
+  return s;
 }
 
 std::string ServerDir::CopysetDir(raft::GroupId id) const {

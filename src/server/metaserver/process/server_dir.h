@@ -12,6 +12,7 @@
 //   DIR/copysets/ID.destroyed-T/  a replica that was destroyed at Unix time T (retained_replicas.h)
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -32,7 +33,8 @@ inline constexpr char kRolledBackMarker[] = "/rolled-back";  // The replica may 
 inline constexpr char kRecoveredMarker[] =
     "/recovered";  // Unsafe recovery chose it, and it has not run since.
 
-inline constexpr uint32_t kServerDirFormat = 1;
+// Version 0.1.0 would delete the snapshots of directories, so they raise the format.
+inline constexpr uint32_t kServerDirFormat = 1, kServerDirFormatWithCuts = 2;
 inline constexpr uint32_t kCopysetFormat = 1;
 
 // The permanent id of a metaserver, from 1 to 2^32 - 1.
@@ -109,6 +111,8 @@ class ServerDir {
   std::map<MetaserverId, std::string> Peers() const;
   Status SetPeers(const std::map<MetaserverId, std::string>& peers);
 
+  Status RaiseFormatForCuts();  // Durable on success. Thread-safe, and cheap after the first success.
+
   uint64_t mds_epoch() const { return mds_epoch_; }
   Status SetMdsEpoch(uint64_t epoch);  // Durable on success. Ignores a lower epoch.
 
@@ -123,6 +127,7 @@ class ServerDir {
   std::string copy_id_;
   MetaEngine engine_ = MetaEngine::kMemory;
   uint64_t mds_epoch_ = 0;
+  std::atomic<bool> raises_format_{false};
   std::unique_ptr<File> lock_;
 };
 

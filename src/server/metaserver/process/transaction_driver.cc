@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <future>
 
+#include "common/base/gcm.h"
 #include "common/base/log.h"
 #include "meta/copyset/space.h"
 #include "meta/proto/transaction_calls.h"
@@ -14,6 +15,7 @@ namespace {
 constexpr size_t kMaxDriverJobs = 256, kMaxDriverJobsPerToken = 16;
 constexpr Duration kTransactionLifetime = std::chrono::seconds(5);
 constexpr Duration kStepTimeout = std::chrono::seconds(3);  // Longer than a recall or an election.
+constexpr Duration kMaxCutPause = std::chrono::milliseconds(200);
 
 }  // namespace
 
@@ -34,6 +36,47 @@ class TransactionDriver::Calls final : public proto::TransactionCalls<Calls> {
     if (withdrawn.code() != Code::kWouldBlock)
       return EncodeFailure(IsNoReply(withdrawn.code()) ? Status(Code::kTimedOut) : withdrawn);
     return EncodeFailure(s.ok() || IsNoReply(s.code()) || s.code() == Code::kLocked ? withdrawn : s);
+  }
+
+  // The steps are those of a snapshot of the whole file system, but no delegation is recalled. The routes are
+  // read first, so a sweep that has seen the id also sees all partitions of the cut.
+  Result<proto::TakeCutResponse> Cut(const std::vector<PartitionId>& local) {
+    std::map<PartitionId, uint64_t> routes = driver_.routes_.Find(origin_.fs_uuid)->copyset_of;
+    for (const PartitionId partition : local) routes[partition] = origin_.copyset.value;
+    proto::TakeCutResponse response;
+    std::map<uint64_t, Capture> captures;
+    for (const auto& [partition, copyset] : routes) {
+      captures[copyset].add_partition_id(partition.value);
+      response.add_partition_id(partition.value);
+    }
+    const auto for_all = [&](const std::function<Status(Capture&)>& step) {
+      std::vector<std::future<Status>> steps;
+      for (auto& [copyset, capture] : captures)
+        steps.push_back(
+            std::async(steps.empty() ? std::launch::deferred : std::launch::async, step, std::ref(capture)));
+      Status first;
+      for (std::future<Status>& result : steps) {
+        if (const Status s = result.get(); first.ok()) first = s;
+      }
+      return first;
+    };
+    // No copyset drains unless all have a leader, and none pauses while a transaction still needs it.
+    for (const bool drains : {false, true}) {
+      if (captures.size() == 1) break;
+      RETURN_IF_ERROR(for_all([&](Capture& capture) -> Status {
+        RETURN_IF_ERROR(PauseMutations(capture, Duration(), drains));
+        return Unpin(capture);
+      }));
+    }
+    ASSIGN_OR_RETURN(const DataKey secret, DataKey::Random());
+    ASSIGN_OR_RETURN(const uint32_t id, AllocateCutId());
+    response.set_snapshot_id(id);
+    Status s =
+        for_all([&](Capture& capture) { return PauseMutations(capture, kMaxCutPause, /*drains=*/true); });
+    if (s.ok()) s = for_all([&](Capture& capture) { return AddMarkers(capture, id, secret); });
+    if (s.ok()) return response;
+    (void)for_all(std::bind_front(&Calls::Unpin, this));
+    return Fail(s);
   }
 
   void ForgetCompleted() {
@@ -64,6 +107,49 @@ class TransactionDriver::Calls final : public proto::TransactionCalls<Calls> {
   }
 
  private:
+  using Capture = proto::UpdateSnapshotsRequest::Capture;
+
+  // A later id would make a snapshot or backup that is being created start again, so it gets a head start.
+  Result<uint32_t> AllocateCutId() {
+    proto::UpdateSnapshotsRequest request;
+    for (const SteadyTime until = Clock::System().Steady() + std::chrono::seconds(1);; Pause(3)) {
+      request.mutable_new_cut()->set_yields(Clock::System().Steady() < until);
+      const auto cut = Send<proto::UpdateSnapshotsResponse>(proto::MetaCall::kUpdateSnapshots, request);
+      if (cut) return cut->snapshot_id();
+      if (cut.error().code() != Code::kBusy || !request.new_cut().yields()) return Fail(cut.error());
+    }
+  }
+
+  Status PauseMutations(Capture& capture, Duration time, bool drains) {
+    proto::PinStateRequest request;
+    request.mutable_header()->set_partition_id(capture.partition_id(0));
+    request.set_hold_ms(static_cast<uint32_t>(time / std::chrono::milliseconds(1)));
+    request.set_committed_only(true);
+    request.set_for_cut(drains);
+    ASSIGN_OR_RETURN(const auto pinned, Send<proto::PinStateResponse>(proto::MetaCall::kPinState, request));
+    capture.set_pin(pinned.pin());
+    return {};
+  }
+
+  Status Unpin(Capture& capture) {
+    proto::UnpinStateRequest request;
+    request.mutable_header()->set_partition_id(capture.partition_id(0));
+    request.set_pin(capture.pin());
+    capture.clear_pin();
+    return request.pin() == 0 ? Status() : CallForStatus(proto::MetaCall::kUnpinState, request);
+  }
+
+  Status AddMarkers(Capture& capture, uint32_t id, const DataKey& secret) {
+    proto::UpdateSnapshotsRequest request;
+    request.mutable_header()->set_partition_id(capture.partition_id(0));
+    capture.set_snapshot_id(id);
+    capture.set_secret(std::string(secret.view()));
+    capture.set_is_cut(true);
+    *request.mutable_capture() = capture;
+    capture.clear_pin();
+    return CallForStatus(proto::MetaCall::kCaptureSnapshot, request);
+  }
+
   PartitionId coordinator() const { return PartitionId(job_.request.header().partition_id()); }
   void Pause(int round) override { SleepFor(Backoff(round)); }
   Status Forget(PartitionId, const meta::TransactionId& id) override {
@@ -189,6 +275,40 @@ void TransactionDriver::Run(Origin origin, TransactionJob job, ReplyCallback rep
     Reply(key, calls.Run());
     calls.ForgetCompleted();
   });
+}
+
+// Each cut briefly pauses all writers, so the job rests for longer than it has worked.
+void TransactionDriver::Cut(Origin origin, std::vector<PartitionId> partitions, ReplyCallback reply) {
+  constexpr Duration kMinRest = std::chrono::milliseconds(20), kMaxRest = std::chrono::seconds(2);
+  const FsId fs = origin.fs;
+  Key key{raft::GroupId(), 0, 0};  // No copyset has id 0.
+  {
+    const MutexLock lock(mu_);
+    const auto [requests, starts] = cut_requests_.try_emplace(fs);
+    requests->second.push_back(std::move(reply));
+    if (!starts) return;
+    std::get<2>(key) = ++cut_jobs_;
+  }
+  const auto refuse = [this, fs](const std::string& response) {
+    for (const ReplyCallback& waiting : TakeCutRequests(fs, /*ends=*/true)) waiting(response);
+  };
+  Start(key, {{fs, 0}, refuse}, [=, this] {
+    for (std::vector<ReplyCallback> requests; !(requests = TakeCutRequests(fs, /*ends=*/false)).empty();) {
+      const SteadyTime began = Clock::System().Steady();
+      const auto cut = Calls(*this, origin).Cut(partitions);
+      const Duration rest = std::clamp(2 * (Clock::System().Steady() - began), kMinRest, kMaxRest);
+      for (const ReplyCallback& waiting : requests)
+        waiting(cut ? cut->SerializeAsString() : EncodeFailure({Code::kStale, cut.error().ToString()}));
+      for (Duration rested{}; rested < rest && !stopped_; rested += kMinRest) SleepFor(kMinRest);
+    }
+  });
+}
+
+std::vector<ReplyCallback> TransactionDriver::TakeCutRequests(FsId fs, bool ends) {
+  const MutexLock lock(mu_);
+  std::vector<ReplyCallback> requests = std::exchange(cut_requests_[fs], {});
+  if (ends || requests.empty()) cut_requests_.erase(fs);
+  return requests;
 }
 
 void TransactionDriver::FinishAbandoned(const HostedCopyset& hosted) {

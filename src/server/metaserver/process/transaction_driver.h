@@ -1,5 +1,5 @@
 // TransactionDriver runs the operations that need several copysets on behalf of clients, and finishes the
-// transactions that were abandoned. See ADR 0061.
+// transactions that were abandoned. See ADR 0061. It also takes the cuts for snapshots of directories.
 //
 // Each job has a thread, which blocks while the event loops execute its steps. Thread-safe.
 #pragma once
@@ -35,6 +35,8 @@ class TransactionDriver {
 
   // Replies with kUnavailable if the token or the process has too many jobs. `reply` may run on any thread.
   void Run(Origin origin, TransactionJob job, ReplyCallback reply);
+  // Serves TakeCut. `partitions` are those of the origin. `reply` may run on any thread.
+  void Cut(Origin origin, std::vector<PartitionId> partitions, ReplyCallback reply);
   // Call it about once a second, on the loop of a copyset that this server leads.
   void FinishAbandoned(const HostedCopyset& hosted);
   // Abandons the jobs, and waits for their threads. Call it before the loops stop.
@@ -50,6 +52,8 @@ class TransactionDriver {
   };
   void Start(const Key& key, Running running, std::function<void()> body);
   void Reply(const Key& key, std::string response);
+  // Returns the requests that wait for the next cut. If there are none or `ends` is set, the job must end.
+  std::vector<ReplyCallback> TakeCutRequests(FsId fs, bool ends);
 
   MetaServer& server_;
   PeerRoutes& routes_;
@@ -57,6 +61,9 @@ class TransactionDriver {
   Mutex mu_;
   CondVar ended_;
   std::map<Key, Running> running_ CURVEFS_GUARDED_BY(mu_);
+  // A file system has an entry while a job takes its cuts.
+  std::map<FsId, std::vector<ReplyCallback>> cut_requests_ CURVEFS_GUARDED_BY(mu_);
+  uint64_t cut_jobs_ CURVEFS_GUARDED_BY(mu_) = 0;
   Thread last_ended_ CURVEFS_GUARDED_BY(mu_);  // The next thread that ends joins it.
 };
 

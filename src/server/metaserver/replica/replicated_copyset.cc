@@ -262,10 +262,10 @@ Status ReplicatedCopyset::RecallAllDelegations(FsId fs) {
   return s;
 }
 
-Status ReplicatedCopyset::Drain(FsId fs) {
+Status ReplicatedCopyset::Drain(FsId fs, bool recall) {
   if (!proposals_.leads()) return Code::kNotLeader;
   // Draining begins only afterward, because a slow holder must not stop the transactions of others.
-  RETURN_IF_ERROR(RecallAllDelegations(fs));
+  if (recall) RETURN_IF_ERROR(RecallAllDelegations(fs));
   delegation_table_.BeginDraining();
   Status s;
   RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {

@@ -158,9 +158,9 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
   // Serves the leader of another copyset; see UsageExchange.
   void SyncUsage(const proto::SyncUsageRequest& request, SyncDone done);
 
-  // Prepares for a snapshot; see PinStateRequest.drain. Fails with kUnavailable until no delegations and no
-  // prepared transactions are left.
-  Status Drain(FsId fs);
+  // Prepares for a snapshot; see PinStateRequest.drain. Fails with kUnavailable until no prepared
+  // transactions and, with `recall`, no delegations are left.
+  Status Drain(FsId fs, bool recall = true);
   // Pauses client mutations for at most `max_pause`, waits for pending proposals, and returns a pin on the
   // resulting state. See ReadViews. With `recall`, it fails with kUnavailable until all delegations have
   // ended.

@@ -58,6 +58,7 @@ class CopysetStateMachine final : public raft::StateMachine {
   const kv::KVStore& store() const { return *store_; }
   const kv::View& view() const { return view_; }
   const meta::VersionIndex& version_index() const { return versions_.index(); }
+  bool has_seen_cut() const { return versions_.has_seen_cut(); }
   // Hands over the store just before this object is destroyed. Freeing a large store takes seconds, so the
   // caller can do that on another thread. The store must outlive this object.
   std::unique_ptr<kv::KVStore> ReleaseStore() { return std::move(store_); }
