@@ -131,7 +131,7 @@ class Snapshots {
               .of_directory = true};
     RETURN_IF_ERROR(CommandOn(system_.RandomMount(), kWorkDirectory, "snapshot_create", copy.name));
     copy.taken.end = os::Now();
-    os::Sleep(os::Between(0s, 25s));
+    os::Sleep(os::Between(1s, 30s));
     RETURN_IF_ERROR(Clone(mount, copy));
     os::Count("reached: a snapshot of a directory is cloned");
     if (os::Chance(0.3)) system_.directory_snapshots[copy.name] = copy.taken;
@@ -179,7 +179,7 @@ class Snapshots {
     RETURN_IF_ERROR(CommandOn(mount, whole ? "" : top, "snapshot_create", clone.name));
     RETURN_IF_ERROR(change());
     RETURN_IF_ERROR(CommandOn(mount, whole ? "" : outside, "snapshot_create", clone.name + "-changed"));
-    if (!whole) os::Sleep(os::Between(0s, 25s));
+    if (!whole) os::Sleep(os::Between(1s, 30s));
     fs::ControlFields request{{"name", Base64Encode(clone.name)}};
     ASSIGN_OR_RETURN(request["inode"], mount.InodeNumber(top));
     Status s = Code::kBusy;
