@@ -466,6 +466,73 @@ def test_export_of_a_snapshot_of_a_directory(box, standalone, s3):
     assert (mount / "b/file").read_bytes() == b"old"
 
 
+def test_diff_compares_files_with_holes(box, standalone):
+    mount = standalone.mount()
+    for data in b"a", b"b":
+        with opened(mount / "file") as fd:
+            os.write(fd, data)
+            os.ftruncate(fd, 100_000)
+        os.utime(mount / "file", (1000, 1000))
+        box.curvefs("snapshot", "create", mount, data.decode())
+    assert changes(box, "diff", mount, "a", "b") == [("M", "/file")]
+
+
+@pytest.mark.long
+def test_tenant_finds_a_directory_that_has_moved_between_partitions(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3)
+    with fs.mount() as admin:
+        for name in "home", "a", "b", "c", "gift":
+            (admin / name / "project").mkdir(parents=True)
+            write_synced(admin / name / "project/file", name.encode())
+        box.curvefs("snapshot", "create", admin / "gift", "before")
+        far = next(name for name in "abc" if partition_of(admin / name) != partition_of(admin / "home"))
+        (admin / far).rename(admin / "home/project/far")
+        (admin / "gift").rename(admin / "home/gift")
+    token = fs.create_token("home", "--subdir", "/home")[1]
+    with fs.mount("--token-file", token) as home:
+        box.curvefs("snapshot", "create", home, "s")
+        (home / "project").rename(home / "replaced")
+        (home / "replaced/far/project").rename(home / "project")
+        (home / "replaced/far").rmdir()
+    with fs.mount("--token-file", token) as home:
+        box.curvefs("snapshot", "rollback", home / "project", "s", says="has not changed")
+        assert (home / "project/.snapshots/s/file").read_text() == far
+        box.curvefs("snapshot", "diff", home / "gift", "before", code=OPERATION_FAILED, says="outside this mount")
+
+
+def test_directory_over_its_quota_gets_no_more_snapshots(box, fs):
+    mount = fs.mount()
+    (home := mount / "home").mkdir()
+    box.curvefs("quota", "set", home, "--bytes", "10M")
+    for data, name in (b"a", "first"), (b"b", None):
+        with opened(home / "file") as fd:
+            os.write(fd, data * 8 * MIB)
+            os.fsync(fd)
+        if name:
+            for i in range(40):
+                os.symlink("x" * 4000, home / str(i))
+            box.curvefs("snapshot", "create", home, name)
+    for i in range(40):
+        (home / str(i)).unlink()
+    box.curvefs("snapshot", "schedule", mount / "home", "--weekly", 0)  # This also wakes a standalone mount.
+    wait_until(lambda: box.json("quota", "get", home)["used_bytes"] > 16 * MIB + 100_000, "the snapshot is charged")
+    box.curvefs("snapshot", "create", home, "second", code=OPERATION_FAILED, says="delete snapshots")
+    box.curvefs("snapshot", "schedule", home, "--hourly", 1)
+    wait_until(lambda: "skipped" in box.curvefs("snapshot", "schedule", home).stdout, "the schedule pauses")
+    box.curvefs("snapshot", "rollback", home, "first")
+    assert (home / "file").read_bytes() == b"a" * 8 * MIB
+
+
+def test_rm_does_not_reach_through_a_mount_point(box, standalone):
+    mount = standalone.mount()
+    (guarded := mount / "tree/guarded").mkdir(parents=True)
+    write_synced(guarded / "file", b"data")
+    box.run("mount", "--bind", "-o", "ro", guarded, guarded)
+    box.curvefs("rm", "-r", mount / "tree", code=OPERATION_FAILED, says="Read-only")
+    system.detach(guarded)
+    assert (guarded / "file").read_bytes() == b"data"
+
+
 def test_user_clones_only_what_it_owns_and_can_reach(box, standalone, as_guest):
     mount = standalone.mount()
     for top in (home := mount / "home"), mount / "private":

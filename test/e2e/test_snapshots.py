@@ -209,8 +209,7 @@ def test_snapshots_keep_permissions_and_subtree_limits(box, cluster):
     _, token = fs.create_token("a", "--subdir", "/home/a")
     with fs.mount("--token-file", token) as mount:
         assert describe_tree(mount / ".snapshots/old") == expected
-        for command in ("create", "new"), ("delete", "old"):
-            box.curvefs("snapshot", command[0], mount, command[1], code=OPERATION_FAILED)
+        box.curvefs("snapshot", "delete", mount, "old", code=OPERATION_FAILED)
         box.curvefs("backup", "create", mount, code=OPERATION_FAILED)
 
 

@@ -89,6 +89,11 @@ Result<Subject> SubjectOf(FileSystem& fs, const ControlFields& arguments, const 
 // if it existed then. Otherwise its path decides, from the closest ancestor that existed.
 Result<InodeId> FindCounterpart(client::SnapshotMeta& meta, const Named& named, InodeId dir) {
   const SnapshotId id(named.snapshot.id());
+  if (const auto top = named.below ? meta.FindDirectory(id, named.below) : meta::Inode(); !top)
+    return Fail(top.error().code(), top.error().code() == Code::kNotFound
+                                        ? "the snapshot was taken while its directory was outside this "
+                                          "mount; use a mount of the whole file system"
+                                        : top.error().message());
   InodeId ancestor = dir;
   Result<meta::Inode> found;
   int depth = 0;
@@ -159,9 +164,9 @@ Result<Named> CapturePresent(SnapshotService& service, const Subject& subject, c
   const std::string name(text, std::strftime(text, sizeof text, "before-rollback-%Y-%m-%d-%H%M%S",
                                              ::gmtime_r(&seconds, &parts)));
   for (int attempt = 1;; ++attempt) {
-    auto created = !for_undo ? service.Create("", proto::Snapshot::TEMPORARY, owner)
+    auto created = !for_undo ? service.Create("", proto::Snapshot::TEMPORARY, owner, /*for_command=*/true)
                              : service.Create(attempt == 1 ? name : fmt::format("{}-{}", name, attempt),
-                                              proto::Snapshot::MANUAL, owner);
+                                              proto::Snapshot::MANUAL, owner, /*for_command=*/true);
     if (created) return Named{*std::move(created), owner, owner};
     if (created.error().code() != Code::kExists) return Fail(created.error());
   }
@@ -484,8 +489,10 @@ Result<ControlFields> SnapshotSchedule(FileSystem& fs, const ControlFields& argu
   s.set_weekly(count("weekly", s.weekly()));
   if (!changes.empty()) RETURN_IF_ERROR(service.SetScheduleOf(subject.live, s));
   if (!changes.empty()) fs.maintainer().Wake();
-  return ControlFields{
-      {"hourly", uint64_t{s.hourly()}}, {"daily", uint64_t{s.daily()}}, {"weekly", uint64_t{s.weekly()}}};
+  return ControlFields{{"hourly", uint64_t{s.hourly()}},
+                       {"daily", uint64_t{s.daily()}},
+                       {"weekly", uint64_t{s.weekly()}},
+                       {"skipped", changes.empty() && s.skipped_ns() != 0}};
 }
 
 Result<ControlFields> BackupCreate(FileSystem& fs, const ControlFields&, ControlProgress& progress) {

@@ -86,14 +86,15 @@ bool HasValidName(const proto::Snapshot& entry) {
 }
 
 Status AddToCatalog(const meta::Txn& txn, PartitionId partition, const proto::Snapshot& entry,
-                    proto::SnapshotCatalog* catalog) {
+                    bool for_command, proto::SnapshotCatalog* catalog) {
   if (!HasValidName(entry)) return {Code::kInvalid, "the snapshot has an invalid name, kind or id"};
   if (!entry.name().empty() &&
       std::ranges::count(catalog->snapshot(), entry.name(), &proto::Snapshot::name) > 0)
     return {Code::kExists, fmt::format("the snapshot '{}' already exists", entry.name())};
   // Clones have a limit of their own.
   const auto is_alike = [&](const proto::Snapshot& other) { return (other.id() == 0) == (entry.id() == 0); };
-  if (std::ranges::count_if(catalog->snapshot(), is_alike) >= proto::kMaxDirectorySnapshots)
+  if (std::ranges::count_if(catalog->snapshot(), is_alike) >=
+      proto::kMaxDirectorySnapshots + (for_command ? 10 : 0))
     return {Code::kNoSpace, fmt::format("the directory has reached the limit of {} snapshots; delete some",
                                         proto::kMaxDirectorySnapshots)};
   if (entry.id() != 0) {
@@ -103,6 +104,9 @@ Status AddToCatalog(const meta::Txn& txn, PartitionId partition, const proto::Sn
         std::ranges::count(catalog->snapshot(), entry.id(), &proto::Snapshot::id) > 0)
       return {Code::kStale, "the snapshot needs a new cut"};
   }
+  if (catalog->has_schedule() && entry.kind() >= proto::Snapshot::HOURLY &&
+      entry.kind() <= proto::Snapshot::WEEKLY)
+    catalog->mutable_schedule()->clear_skipped_ns();
   proto::Snapshot& added = *catalog->add_snapshot();
   added.set_id(entry.id());
   added.set_name(entry.name());
@@ -121,13 +125,14 @@ Status ChangeCatalog(const meta::Txn& txn, const proto::UpdateDirectoryCatalogRe
     all.erase(std::remove_if(all.begin(), all.end(), matches), all.end());
   }
   for (const proto::Snapshot& entry : in.add())
-    RETURN_IF_ERROR(AddToCatalog(txn, PartitionOf(InodeId(in.inode_id())), entry, catalog));
+    RETURN_IF_ERROR(AddToCatalog(txn, PartitionOf(InodeId(in.inode_id())), entry, in.for_command(), catalog));
   for (const proto::Snapshot& measured : in.measured().snapshot()) {
     const auto found = std::ranges::find(all, measured.id(), &proto::Snapshot::id);
     if (found == all.end()) continue;
     found->set_retained_bytes(measured.retained_bytes());
     found->set_unique_bytes(measured.unique_bytes());
   }
+  if (in.skips() && catalog->has_schedule()) catalog->mutable_schedule()->set_skipped_ns(txn.now().ns);
   if (!in.has_schedule()) return {};
   const uint64_t scheduled =
       uint64_t{in.schedule().hourly()} + in.schedule().daily() + in.schedule().weekly();
@@ -150,7 +155,7 @@ Status CloneSource::UseSnapshot(PartitionId partition, SnapshotId id) {
   if (const auto proposed = meta::GetMarker(txn_, partition, id); !proposed) return proposed.error();
   ASSIGN_OR_RETURN(meta::SnapshotMarker marker, meta::GetMarker({applied_, txn_.fs()}, partition, id));
   snapshot_.emplace(applied_, partition, std::move(marker));
-  txn_.NoteRestore();
+  txn_.GrantQuotaCredit(meta::QuotaCredit::kRetained);
   return {};
 }
 
@@ -277,7 +282,16 @@ Status UpdateDirectoryCatalog(meta::Txn& txn, const proto::UpdateDirectoryCatalo
   meta::Inode dir = *before;
   dir.snapshots_digest = catalog.version();
   if (in.has_measured() || !retains) dir.snapshot_bytes = retains ? in.measured().charged_bytes() : 0;
-  txn.BypassQuotas();
+  if (std::ranges::any_of(in.add(), &proto::Snapshot::id)) {
+    // Overwriting a file needs no free space, so only this check bounds what snapshots retain.
+    const meta::UsageShare file = meta::ShareIn(id, {.mode = S_IFREG, .uid = dir.uid, .gid = dir.gid});
+    meta::UsageChange growth{InodeId(), file, file};
+    growth.after.bytes = 1;
+    txn.RequireSpaceFor(growth);
+    if (in.for_command()) txn.GrantQuotaCredit(meta::QuotaCredit::kDouble);
+  } else {
+    txn.BypassQuotas();
+  }
   if (dir != *before) txn.PutInode(dir);
   return {};
 }

@@ -162,9 +162,11 @@ void UsageTree::Apply(std::span<const meta::UsageChange> changes) {
   }
 }
 
-Status UsageTree::CheckLimit(const Node& node, const Delta& delta, bool restores) {
+Status UsageTree::CheckLimit(const Node& node, const Delta& delta, meta::QuotaCredit credit) {
   QuotaUsage usage = Describe(node);
-  if (restores) usage.used.bytes -= usage.used.snapshot_bytes;
+  if (credit == meta::QuotaCredit::kRetained) usage.used.bytes -= usage.used.snapshot_bytes;
+  if (credit == meta::QuotaCredit::kDouble)
+    usage.quota.bytes = 2 * std::min(usage.quota.bytes, UINT64_MAX / 2);
   const meta::Allowance left = usage.Headroom();
   const auto over = [](int64_t more, uint64_t headroom) {
     return more > 0 && static_cast<uint64_t>(more) > headroom;
@@ -222,8 +224,8 @@ std::vector<std::pair<const UsageTree::Node*, UsageTree::Delta>> UsageTree::Delt
   return deltas;
 }
 
-Status UsageTree::Check(std::span<const meta::UsageChange> changes, bool restores) const {
-  for (const auto& [node, delta] : Deltas(changes)) RETURN_IF_ERROR(CheckLimit(*node, delta, restores));
+Status UsageTree::Check(std::span<const meta::UsageChange> changes, meta::QuotaCredit credit) const {
+  for (const auto& [node, delta] : Deltas(changes)) RETURN_IF_ERROR(CheckLimit(*node, delta, credit));
   return {};
 }
 

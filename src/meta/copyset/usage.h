@@ -80,8 +80,8 @@ class UsageTree {
   void CopyProxiesAndOrphans(const UsageTree& other);
 
   // Fails with kNoSpace or kQuotaExceeded if the changes would exceed a limit. A change that does not
-  // increase usage always passes. `restores` is as in meta::Txn.
-  Status Check(std::span<const meta::UsageChange> changes, bool restores = false) const;
+  // increase usage always passes.
+  Status Check(std::span<const meta::UsageChange> changes, meta::QuotaCredit credit = {}) const;
   // Like Check, but lets growth exceed a byte limit. From the moment that a limit is reached, at most
   // kMaxQuotaExcess bytes plus a sixteenth of the limit pass in this way.
   Status CheckWithExcess(std::span<const meta::UsageChange> changes);
@@ -157,7 +157,7 @@ class UsageTree {
   meta::UsageChange WithOrphanCharge(const meta::UsageChange& change) const;
   void LiftOrphans(const Node& removed);
   static QuotaUsage Describe(const Node& node);
-  static Status CheckLimit(const Node& node, const Delta& delta, bool restores = false);
+  static Status CheckLimit(const Node& node, const Delta& delta, meta::QuotaCredit credit = {});
 
   UsageForest forest_;
   std::unordered_map<InodeId, uint64_t> announced_;        // Files with dirty data past their length.

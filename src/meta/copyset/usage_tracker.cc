@@ -101,9 +101,9 @@ Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) {
   if (!tree_) return changes;
   changes = txn.usage_changes();
   if (!tree_->complete() || txn.bypasses_quotas()) return changes;
-  if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check(), txn.restores()));
+  if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check(), txn.quota_credit()));
   RETURN_IF_ERROR(txn.allows_quota_excess() ? tree_->CheckWithExcess(changes)
-                                            : tree_->Check(changes, txn.restores()));
+                                            : tree_->Check(changes, txn.quota_credit()));
   return changes;
 }
 

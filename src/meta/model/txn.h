@@ -83,6 +83,13 @@ struct UsageChange {
   UsageShare before, after;
 };
 
+// How far a transaction may exceed a quota of bytes, so that a full directory can still be rolled back.
+enum class QuotaCredit {
+  kNone,
+  kRetained,  // By what the snapshots of directories retain below it. For data that comes from a snapshot.
+  kDouble,    // By the quota itself. For a snapshot that a command needs.
+};
+
 class Txn : public Reader {
  public:
   Txn(const kv::View& base, const FsContext& fs, Timestamp now);
@@ -154,10 +161,8 @@ class Txn : public Reader {
   void BypassQuotas() { bypass_quotas_ = true; }
   // Lets the transaction exceed byte quotas by a bounded amount; see UsageTree::CheckWithExcess.
   void AllowQuotaExcess() { quota_excess_ = true; }
-  // Declares that the new data comes from a snapshot. What snapshots retain then does not count toward
-  // quotas, or a directory could not get back what it is still charged for.
-  void NoteRestore() { restores_ = true; }
-  bool restores() const { return restores_; }
+  void GrantQuotaCredit(QuotaCredit credit) { credit_ = credit; }
+  QuotaCredit quota_credit() const { return credit_; }
   // Undoes RequireSpaceFor, BypassQuotas and AllowQuotaExcess.
   void ResetQuotaChecks() {
     required_.reset();
@@ -216,7 +221,8 @@ class Txn : public Reader {
   mutable std::map<InodeId, size_t> share_of_;  // An index into shares_, built only when that is long.
   std::optional<UsageChange> required_;
   bool bypass_quotas_ = false, quota_excess_ = false;
-  bool moves_directory_ = false, restores_ = false, removes_snapshots_ = false;
+  bool moves_directory_ = false, removes_snapshots_ = false;
+  QuotaCredit credit_ = QuotaCredit::kNone;
   std::vector<ObjectId> underused_packs_;
 };
 

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <filesystem>
 #include <set>
 #include <span>
 
@@ -110,6 +111,15 @@ Status RunCat(Connections& connections, const FileArgs& args) {
   return {};
 }
 
+// Only the kernel knows what a mount point hides or protects.
+bool HasMountBelow(const FilePath& dir) {
+  if (dir.client) return false;
+  std::error_code error;
+  const std::string prefix = std::filesystem::canonical(dir.path, error).string() + "/";
+  return std::ranges::any_of(fs::CurrentMounts(),
+                             [&](const auto& m) { return m.mount_point.starts_with(prefix); });
+}
+
 Status RunRm(Connections& connections, const FileArgs& args) {
   for (const std::string& url : args.operands) {
     ASSIGN_OR_RETURN(FilePath file, connections.OpenFile(url, Connections::kWrite));
@@ -126,7 +136,8 @@ Status RunRm(Connections& connections, const FileArgs& args) {
     // The client removes most entries in batches. The ordinary calls remove the rest, and report any errors.
     const fs::ControlRequest request{
         "empty_tree", {{"inode", st.st_ino}, {"uid", uint64_t{::geteuid()}}, {"snapshots", args.snapshots}}};
-    const auto emptied = S_ISDIR(st.st_mode) ? file.Call(request, nullptr) : fs::ControlFields();
+    const auto emptied =
+        S_ISDIR(st.st_mode) && !HasMountBelow(file) ? file.Call(request, nullptr) : fs::ControlFields();
     const Status removed = file.Remove(S_ISDIR(st.st_mode));
     if (removed.code() == Code::kNotEmpty && emptied && NumberIn(*emptied, "snapshots") > 0)
       return {Code::kNotEmpty,

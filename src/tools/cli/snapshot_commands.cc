@@ -238,6 +238,9 @@ Status SendSchedule(Connections& connections, const SnapshotArgs& args, const st
   const uint64_t interval = NumberIn(schedule, "backup_interval_s");
   std::string text = fmt::format("snapshots: {} hourly, {} daily, {} weekly\n", NumberIn(schedule, "hourly"),
                                  NumberIn(schedule, "daily"), NumberIn(schedule, "weekly"));
+  if (FlagIn(schedule, "skipped"))
+    text +=
+        "the last one was skipped, because the directory has reached its quota or its limit of snapshots\n";
   if (schedule.contains("backups"))
     text += fmt::format(
         "backups: {}, retaining {}\n",

@@ -52,7 +52,10 @@ func (u *unixTime) UnmarshalJSON(data []byte) error {
 // contain a token.
 func run(result any, args ...string) error {
 	var stdout, stderr bytes.Buffer
-	command := exec.Command("curvefs", append(args, "--json")...)
+	command := exec.Command("curvefs", args...)
+	if result != nil {
+		command.Args = append(command.Args, "--json")
+	}
 	command.Stdout, command.Stderr = &stdout, &stderr
 	if err := command.Run(); err != nil {
 		return fmt.Errorf("'curvefs %s' failed (%v): %s", strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))

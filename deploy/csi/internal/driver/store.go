@@ -188,7 +188,9 @@ func (s store) remove(id objectID) error {
 		_ = unix.Rmdir(volume) // This fails unless the volume and all of its snapshots have been deleted.
 	}
 	if _, err := os.Lstat(s.path(id.dataDir())); err == nil {
-		_ = curvefs.RemoveTree(s.path(id.dataDir())) // removeTree handles or reports what is left.
+		if err := curvefs.RemoveTree(s.path(id.dataDir())); err != nil {
+			slog.Info("failed to remove a tree in batches; removing the rest entry by entry", "error", err)
+		}
 	}
 	for _, name := range []string{dataName, sourceName, recordName + ".new"} {
 		if err := removeTree(s.path(id.dir(), name)); err != nil {

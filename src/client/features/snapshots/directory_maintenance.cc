@@ -7,6 +7,11 @@
 #include "common/base/log.h"
 
 namespace curvefs::fs {
+namespace {
+
+constexpr int64_t kHourNs = Duration(std::chrono::hours(1)).count();
+
+}  // namespace
 
 Result<Duration> DirectoryMaintenance::TimeUntilDue(const proto::SnapshotCatalog& catalog) {
   std::string state = std::to_string(catalog.last_id());
@@ -34,7 +39,6 @@ Result<Duration> DirectoryMaintenance::TimeUntilDue(const proto::SnapshotCatalog
 
 // One failing step must not keep the others from running.
 Status DirectoryMaintenance::Run() {
-  constexpr int64_t kHourNs = Duration(std::chrono::hours(1)).count();
   const Timestamp now = client_.Now();
   ASSIGN_OR_RETURN(client::DirectoryCatalogs catalogs, client::ReadDirectoryCatalogs(client_));
   std::vector<Status> results;
@@ -60,12 +64,16 @@ Status DirectoryMaintenance::Run() {
 // All directories share one cut. No delegation is recalled for it.
 Status DirectoryMaintenance::TakeScheduled(proto::Snapshot::Kind kind, Timestamp now,
                                            client::DirectoryCatalogs* catalogs) {
-  std::vector<proto::UpdateDirectoryCatalogRequest> requests;
-  for (const auto& [dir, catalog] : *catalogs) {
-    if (std::ranges::count(FindScheduledWork(catalog, now).missing, kind) > 0 &&
-        catalog.snapshot_size() < proto::kMaxDirectorySnapshots)
-      requests.emplace_back().set_inode_id(dir.value);
-  }
+  const auto find_due = [&] {
+    std::vector<proto::UpdateDirectoryCatalogRequest> due;
+    for (const auto& [dir, catalog] : *catalogs) {
+      if (std::ranges::count(FindScheduledWork(catalog, now).missing, kind) > 0 &&
+          catalog.schedule().skipped_ns() / kHourNs != now.ns / kHourNs)
+        due.emplace_back().set_inode_id(dir.value);
+    }
+    return due;
+  };
+  auto requests = find_due();
   if (requests.empty()) return {};
   ASSIGN_OR_RETURN(const SnapshotId cut, client_.TakeCut());
   proto::Snapshot entry;
@@ -78,7 +86,12 @@ Status DirectoryMaintenance::TakeScheduled(proto::Snapshot::Kind kind, Timestamp
   RETURN_IF_ERROR(added);
   // Another process may have been faster, so the catalogs are read again before anything expires.
   ASSIGN_OR_RETURN(*catalogs, client::ReadDirectoryCatalogs(client_));
-  return {};
+  // A limit has stopped the directories that are still due. They get the next attempt in the next hour.
+  std::set<uint64_t> attempted;
+  for (const auto& request : std::exchange(requests, find_due())) attempted.insert(request.inode_id());
+  std::erase_if(requests, [&](const auto& request) { return !attempted.contains(request.inode_id()); });
+  for (auto& request : requests) request.set_skips(true);
+  return client::UpdateDirectoryCatalogs(client_, requests, check_cancelled_);
 }
 
 Status DirectoryMaintenance::Expire(const client::DirectoryCatalogs& catalogs, Timestamp now) {

@@ -21,6 +21,7 @@ class TreeRemover {
       : meta_(meta), client_(client), how_(how) {}
 
   Result<uint64_t> Empty(InodeId top) {
+    top_ = top;
     data::ParallelLoop loop(kRemovalThreads);
     std::vector<std::vector<Directory>> levels{{{top}}};
     while (!levels.back().empty()) {
@@ -34,7 +35,7 @@ class TreeRemover {
     }
     for (std::vector<Directory>& level : levels | std::views::reverse) {
       RETURN_IF_ERROR(loop.RunUntilError(
-          level.size(), [&](size_t i) { return Remove(level[i].id, level[i].subdirectories); }));
+          level.size(), [&](size_t i) { return RemoveIfInside(level[i].id, level[i].subdirectories); }));
     }
     return with_snapshots_.load();
   }
@@ -63,7 +64,25 @@ class TreeRemover {
     std::vector<meta::DirEntry> subdirectories{};
   };
 
+  // A directory may have been moved out of the tree since its parent was listed.
+  Result<bool> IsInside(InodeId dir) {
+    for (int depth = 0; dir && dir != top_ && dir != kRootInode && depth < meta::kMaxAncestorWalk; ++depth) {
+      const Result<meta::Inode> inode = meta_.GetInode(dir);
+      if (!inode && inode.error().code() != Code::kNotFound && inode.error().code() != Code::kAccessDenied)
+        return Fail(inode.error());
+      dir = inode ? inode->parent : InodeId();
+    }
+    return dir == top_;
+  }
+
+  Status RemoveIfInside(InodeId dir, std::span<const meta::DirEntry> entries) {
+    ASSIGN_OR_RETURN(const bool inside, entries.empty() ? true : IsInside(dir));
+    return inside ? Remove(dir, entries) : Status();
+  }
+
   Status Enter(Directory* dir) {
+    ASSIGN_OR_RETURN(const bool inside, IsInside(dir->id));
+    if (!inside) return {};
     const Result<meta::Inode> inode = meta_.GetInode(dir->id);
     if (!inode) return inode.error().code() == Code::kNotFound ? Status() : inode.error();
     if (how_.uid != 0 && (inode->uid != how_.uid || (inode->mode & how_.mode) != how_.mode)) return {};
@@ -83,7 +102,7 @@ class TreeRemover {
       if (!last) cookie = page->back().cookie;
       std::ranges::copy_if(*page, std::back_inserter(dir->subdirectories), IsSubdirectory);
       std::erase_if(*page, IsSubdirectory);
-      RETURN_IF_ERROR(Remove(dir->id, *page));
+      RETURN_IF_ERROR(RemoveIfInside(dir->id, *page));
       if (last) return {};
     }
   }
@@ -115,6 +134,7 @@ class TreeRemover {
   client::MetaClient& meta_;
   client::SnapshotClient& client_;
   const TreeRemoval& how_;
+  InodeId top_;
   std::atomic<uint64_t> with_snapshots_{0};
   Mutex mu_;
   uint64_t removed_ CURVEFS_GUARDED_BY(mu_) = 0;

@@ -225,6 +225,19 @@ TEST_F(RollbackTest, WorksAfterViewsHaveUsedAllOfTheirInodeNumbers) {
   EXPECT_TRUE(Describe(top_)["file"].ends_with("old"));
 }
 
+TEST_F(RollbackTest, RemovalSparesADirectoryThatHasMovedOutOfTheTree) {
+  vfs::Vfs& vfs = fs_->vfs();
+  const InodeId moved = vfs.MkDir(kRoot, top_, "moved", 0755).value().inode.id;
+  WriteFile(vfs.MkDir(kRoot, moved, "inner", 0755).value().inode.id, "file", "data");
+  const auto expected = Describe(moved);
+  const auto move_out = [&](uint64_t) {
+    (void)vfs.Rename(kRoot, top_, "moved", outside_, "moved", meta::RenameKind::kReplace);
+    return Status();
+  };
+  ASSERT_TRUE(EmptyTree(fs_->meta(), service().client(), top_, {.progress = move_out}));
+  EXPECT_EQ(Describe(moved), expected);
+}
+
 // ---- Sweeps
 
 class SweepTest : public RollbackTest {
@@ -410,6 +423,8 @@ TEST_F(SweepTest, DirectoryHasALimitedNumberOfSnapshots) {
   for (int i = 0; i < proto::kMaxDirectorySnapshots; ++i) TakeSnapshot(std::to_string(i), top_);
   EXPECT_EQ(StatusOnly(service().Create("more", proto::Snapshot::MANUAL, top_)).code(), Code::kNoSpace);
   EXPECT_EQ(StatusOnly(service().Create("0", proto::Snapshot::MANUAL, top_)).code(), Code::kExists);
+  WriteFile(top_, "file", "new");
+  EXPECT_TRUE(RollBackTo("0"));
   TakeSnapshot("0", outside_);
   EXPECT_EQ(fs_->vfs().RmDir(kRoot, kRootInode, "outside").code(), Code::kNotEmpty);
 }

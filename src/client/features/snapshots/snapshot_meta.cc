@@ -70,20 +70,6 @@ Result<SnapshotMeta::Origin> SnapshotMeta::OriginOf(InodeId id) {
   return Origin{snapshot, MakeInodeId(partition, id.value), top};
 }
 
-// A token for a directory obtains the proof for an inode in another partition by reading its dentry.
-void SnapshotMeta::FetchProofs(SnapshotId snapshot, InodeId dir) {
-  std::vector<InodeId> path{dir};
-  while (path.back() && path.back() != live_.root() && std::ssize(path) < meta::kMaxAncestorWalk)
-    path.push_back(live_.GetInode(path.back()).value_or(meta::Inode()).parent);
-  for (size_t i = path.size() - 1; i > 0 && path.back(); --i) {
-    if (PartitionOf(path[i]) == PartitionOf(path[i - 1])) continue;
-    (void)reader_->Read(snapshot, [&](const meta::Reader& reader) {
-      return meta::ListDirectory(reader, path[i], 0,
-                                 [&](const meta::ListedEntry& e) { return e.dentry.inode != path[i - 1]; });
-    });
-  }
-}
-
 Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir, InodeId below) {
   const auto read = [&](const meta::Reader& reader) -> Result<meta::Inode> {
     ASSIGN_OR_RETURN(const meta::Inode found, reader.GetDirectory(dir));
@@ -98,10 +84,6 @@ Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir
     return found;
   };
   Result<meta::Inode> found = reader_->Read(snapshot, read);
-  if (!found && found.error().code() == Code::kAccessDenied) {
-    FetchProofs(snapshot, dir);
-    found = reader_->Read(snapshot, read);
-  }
   // kStale: the partition is newer than the snapshot. kAccessDenied: it was outside the token's directory.
   const Code code = StatusOnly(found).code();
   if (code != Code::kNotFound && code != Code::kStale && code != Code::kAccessDenied) return found;

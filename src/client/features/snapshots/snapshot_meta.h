@@ -128,7 +128,6 @@ class SnapshotMeta final : public MetaClient {
   Result<std::vector<Named>> ListSnapshots(InodeId dir, bool with_whole,
                                            std::optional<std::string_view> only = {});
   Result<std::shared_ptr<const proto::SnapshotCatalog>> CatalogOf(const meta::Inode& dir);
-  void FetchProofs(SnapshotId snapshot, InodeId dir);
 
   meta::Inode Present(SnapshotId snapshot, meta::Inode inode, InodeId top);
 

@@ -114,7 +114,13 @@ Result<proto::ReadSnapshotResponse> SnapshotReader::Send(SnapshotId snapshot,
   }
   const PartitionId partition = meta::PartitionOfKey(ranges.front().first);
   auto response = client_.ReadSnapshot(partition, request);
-  if (response && response->missing_proof_size() > 0) {
+  for (const bool searches : {false, true}) {
+    if (!response || response->missing_proof().empty()) break;
+    if (searches) {
+      if (ranges.size() > 1 || response->proof_parent() == 0) break;
+      RETURN_IF_ERROR(SearchProof(snapshot, InodeId(response->proof_parent()),
+                                  InodeId(*response->missing_proof().rbegin())));
+    }
     {
       const MutexLock lock(mu_);
       for (const uint64_t inode : response->missing_proof()) {
@@ -135,6 +141,21 @@ Result<proto::ReadSnapshotResponse> SnapshotReader::Send(SnapshotId snapshot,
   if (response->part_size() != request.range_size() || response->part(0).until() <= ranges.front().first)
     return Fail(MalformedSnapshotPage());
   return response;
+}
+
+// The listing needs a proof in turn, until the search reaches the token's directory or is refused.
+Status SnapshotReader::SearchProof(SnapshotId snapshot, InodeId parent, InodeId child) {
+  constexpr int kMaxCrossings = 200;
+  thread_local int crossings = 0;
+  if (crossings == kMaxCrossings)
+    return {Code::kLoop, "the path in the snapshot crosses too many partitions"};
+  ++crossings;
+  const Status s = Read(snapshot, [&](const meta::Reader& reader) {
+    return meta::ListDirectory(reader, parent, 0,
+                               [&](const meta::ListedEntry& e) { return e.dentry.inode != child; });
+  });
+  --crossings;
+  return s;
 }
 
 Result<std::vector<proto::SubtreeProof>> SnapshotReader::Prove(SnapshotId snapshot,

@@ -100,6 +100,7 @@ class SnapshotReader {
   // Sends the request, and again with the proofs that it turns out to need.
   Result<proto::ReadSnapshotResponse> Send(SnapshotId snapshot, const std::vector<Range>& ranges,
                                            proto::ReadSnapshotRequest request);
+  Status SearchProof(SnapshotId snapshot, InodeId parent, InodeId child);
   // Fetches and caches the first page of each range, and returns that of the first. All are in one partition.
   Result<std::shared_ptr<const Page>> Fetch(SnapshotId snapshot, const std::vector<Range>& ranges,
                                             uint32_t page_pairs);

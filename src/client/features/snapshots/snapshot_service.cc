@@ -50,14 +50,14 @@ ScheduledWork FindScheduledWork(const proto::SnapshotCatalog& catalog, Timestamp
 }
 
 Result<proto::Snapshot> SnapshotService::Create(std::string_view name, proto::Snapshot::Kind kind,
-                                                InodeId dir) {
+                                                InodeId dir, bool for_command) {
   RETURN_IF_ERROR(dir ? options_.enable_cuts() : CheckWritable());
   RETURN_IF_ERROR(options_.flush());
   proto::Snapshot entry;
   entry.set_name(std::string(name));
   entry.set_kind(kind);
-  ASSIGN_OR_RETURN(
-      entry, dir ? client::CreateSnapshotOf(client_, dir, entry) : client::CreateSnapshot(client_, entry));
+  ASSIGN_OR_RETURN(entry, dir ? client::CreateSnapshotOf(client_, dir, entry, for_command)
+                              : client::CreateSnapshot(client_, entry));
   NoteChange(name);
   return entry;
 }

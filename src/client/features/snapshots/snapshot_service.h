@@ -53,7 +53,9 @@ class SnapshotService {
   const RemovalWatcher& removal_watcher() const { return options_.on_removed; }
 
   // Takes a snapshot of the whole file system, or of `dir`. First commits the dirty data of this process.
-  Result<proto::Snapshot> Create(std::string_view name, proto::Snapshot::Kind kind, InodeId dir = {});
+  // `for_command` is as in UpdateDirectoryCatalogRequest.
+  Result<proto::Snapshot> Create(std::string_view name, proto::Snapshot::Kind kind, InodeId dir = {},
+                                 bool for_command = false);
   // Deletes a snapshot of the whole file system, or of `dir`. A later sweep frees the objects of the latter.
   Status Delete(const proto::Snapshot& snapshot, InodeId dir,
                 const std::function<bool()>& cancelled = nullptr);

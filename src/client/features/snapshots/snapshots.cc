@@ -236,7 +236,7 @@ Status WithNewCut(SnapshotClient& client, const std::function<Status(SnapshotId)
   }
 }
 
-Result<Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, Snapshot entry) {
+Result<Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, Snapshot entry, bool for_command) {
   RETURN_IF_ERROR(client.RecallBelow(dir));
   RETURN_IF_ERROR(WithNewCut(client, [&](SnapshotId cut) {
     entry.set_id(cut.value);
@@ -244,7 +244,9 @@ Result<Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, Snapshot 
     proto::UpdateDirectoryCatalogRequest request;
     request.set_inode_id(dir.value);
     *request.add_add() = entry;
-    return client.UpdateDirectoryCatalog(std::move(request));
+    request.set_for_command(for_command);
+    const Status s = client.UpdateDirectoryCatalog(std::move(request));
+    return s.code() == Code::kQuotaExceeded ? Status(s.code(), s.message() + ", or delete snapshots") : s;
   }));
   return entry;
 }

@@ -42,7 +42,8 @@ Result<proto::Snapshot> CreateSnapshot(
 
 // Takes a snapshot of a directory with the name and kind of `entry`. It lacks this process's dirty data. The
 // errors are those of CreateSnapshot and of UpdateDirectoryCatalogRequest.
-Result<proto::Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, proto::Snapshot entry);
+Result<proto::Snapshot> CreateSnapshotOf(SnapshotClient& client, InodeId dir, proto::Snapshot entry,
+                                         bool for_command);
 // Takes a cut, and passes it to `use`. Starts again for a while if either returns kStale.
 Status WithNewCut(SnapshotClient& client, const std::function<Status(SnapshotId)>& use);
 

@@ -17,6 +17,7 @@ using meta::KeyKind;
 
 constexpr size_t kKeysPerSweepStep = 1'000, kInodesPerLoad = 10'000;
 constexpr uint32_t kChargeThreads = 7;
+constexpr uint64_t kRecordChargeUnit = 64 << 10;
 
 KeyRange PrefixRange(std::string prefix) {
   return {prefix, kv::PrefixEnd(prefix)};
@@ -62,8 +63,8 @@ class Sweeper {
   };
   struct Directory {
     meta::Inode inode;
-    uint64_t charged_bytes = 0;
-    std::map<uint32_t, SnapshotSpace> spaces;  // For each snapshot in its catalog.
+    uint64_t charged_bytes = 0, record_bytes = 0;  // The data and the metadata for which it pays.
+    std::map<uint32_t, SnapshotSpace> spaces;      // For each snapshot in its catalog.
   };
 
   // A backup contains the snapshots that the catalogs had at its time, so those remain until it expires.
@@ -133,7 +134,7 @@ class Sweeper {
     return retained ? std::optional(*std::move(extent)) : std::nullopt;
   }
 
-  // Most versions serve a backup. Their inodes matter only if the data may have to be charged.
+  // Most versions serve a backup. Their inodes matter only if a directory may have to be charged for them.
   Status NoteVersions(PartitionId id) {
     RETURN_IF_ERROR(
         ForEachRecord(client_, SnapshotId(), id, KeyKind::kRetained, [&](std::string_view raw, auto) {
@@ -145,7 +146,7 @@ class Sweeper {
       (marker.is_cut ? cuts : others).push_back(marker);
     return ForEachVersion(client_, id, [&](const meta::Version& version, SnapshotId previous) {
       if (!meta::IsVersionUsed(version, previous, others) ||
-          (meta::IsVersionUsed(version, previous, cuts) && RetainedExtent(version)))
+          (version.value && meta::IsVersionUsed(version, previous, cuts)))
         retention_.NoteVersion(version);
       return check_cancelled_();
     });
@@ -214,17 +215,21 @@ class Sweeper {
     absl::flat_hash_map<std::pair<InodeId, ObjectId>, Retained> objects;
     RETURN_IF_ERROR(
         ForEachVersion(client_, id, [&](const meta::Version& version, SnapshotId previous) -> Status {
-          if (meta::KindOfKey(version.key) == KeyKind::kInode) return {};
-          if (!retention_.IsNeeded(version, previous)) {
+          if (meta::KindOfKey(version.key) != KeyKind::kInode && !retention_.IsNeeded(version, previous)) {
             const bool postpones = IsBeingReplicated(version);
             postponed_ |= postpones;
             if (!postpones) dropped.push_back(meta::VersionKey(version.key, version.snapshot));
             return dropped.size() == kKeysPerSweepStep ? Send(&dropped) : Status();
           }
           const std::optional<meta::ChunkRecord> extent = RetainedExtent(version);
-          if (!extent) return {};
+          if (!version.value) return {};
+          const uint64_t record_bytes =
+              version.key.size() + version.value->size() - (extent ? extent->inline_data.size() : 0);
           retention_.ForEachHolder(
               version, previous, [&](InodeId dir, std::span<const SnapshotId> cuts, bool charged) {
+                const bool pays = !SpacesOf(dir, {.first = cuts.front(), .last = cuts.back()}).empty();
+                if (pays && !charged) directories_[dir].record_bytes += record_bytes;
+                if (!extent) return pays;
                 Retained inline_data;
                 Retained& data = extent->is_inline() ? inline_data : objects[{dir, extent->counted_id()}];
                 // A pack also has the data of other directories.
@@ -233,7 +238,7 @@ class Sweeper {
                         std::min(data.first, cuts.front()), std::max(data.last, cuts.back()),
                         data.counts || !charged};
                 if (extent->is_inline()) Count(dir, data);
-                return !SpacesOf(dir, data).empty();
+                return pays;
               });
           return check_cancelled_();
         }));
@@ -262,6 +267,8 @@ class Sweeper {
       Directory& dir = directories_[id];
       proto::UpdateDirectoryCatalogRequest request;
       request.set_inode_id(id.value);
+      // Each charge saves a version of the directory, which must not cause another charge.
+      dir.charged_bytes += dir.record_bytes - dir.record_bytes % kRecordChargeUnit;
       request.mutable_measured()->set_charged_bytes(dir.charged_bytes);
       for (const proto::Snapshot& snapshot : catalog.snapshot()) {
         const auto [retained, unique] = dir.spaces[snapshot.id()];
@@ -316,7 +323,8 @@ Status UpdateDirectoryCatalogs(SnapshotClient& client,
     return check_cancelled();
   }));
   for (const Status& s : results) {
-    if (s.code() != Code::kNotFound && s.code() != Code::kExists) RETURN_IF_ERROR(s);
+    if (s.code() != Code::kNotFound && s.code() != Code::kExists && !IsOutOfSpace(s.code()))
+      RETURN_IF_ERROR(s);
   }
   return {};
 }

@@ -13,7 +13,7 @@ namespace curvefs::client {
 using DirectoryCatalogs = std::map<InodeId, proto::SnapshotCatalog>;
 Result<DirectoryCatalogs> ReadDirectoryCatalogs(SnapshotClient& client);
 // Sends the requests in parallel, all of them even if some fail. Returns the first error, except that a
-// directory has been removed or a name is in use.
+// directory has been removed or is at a limit, or a name is in use.
 Status UpdateDirectoryCatalogs(SnapshotClient& client,
                                std::span<const proto::UpdateDirectoryCatalogRequest> requests,
                                const std::function<Status()>& check_cancelled);

@@ -169,7 +169,7 @@ class TreeComparison {
     return Mark(inodes);
   }
 
-  // The listings also give the reader the proofs for all inodes of both trees.
+  // The listings also give the reader the proofs for the hard links in both trees.
   Status MarkAll() {
     for (const TreeVersion& tree : {from_, to_}) {
       absl::flat_hash_set<InodeId> seen;
@@ -398,7 +398,8 @@ class TreeComparison {
     ASSIGN_OR_RETURN(const BufferList slices,
                      data_.Read(meta_.Present(snapshot, file.id), 0, file.length, file.length, nullptr));
     std::string bytes;
-    for (const BufferSlice& slice : slices) bytes += slice.view();
+    for (const BufferSlice& slice : slices)
+      slice.buffer ? bytes.append(slice.view()) : bytes.append(slice.size, '\0');
     return bytes;
   }
 

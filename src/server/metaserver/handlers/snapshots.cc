@@ -129,6 +129,7 @@ class SnapshotSubtree {
       if (!found || !found->parent || at == kRootInode || PartitionOf(found->parent) != PartitionOf(at)) {
         out->add_missing_proof(inode.value);
         out->add_missing_proof(at.value);
+        if (found && at != kRootInode) out->set_proof_parent(found->parent.value);
         return {};
       }
       at = found->parent;
