@@ -371,6 +371,7 @@ class HostileTenant {
     random_.Numbers("parent_inode_id", {parent});
     random_.Numbers("new_parent_inode_id", {parent, directory});
     random_.Numbers("dir_inode_id", {directory});
+    random_.Numbers("parent_of", {0, 0, 0, 0, 0, 0, 0, 0, other, kRootInode.value});
     random_.Numbers("order", {sent_, sent_, 0});
     random_.Numbers("ns", {0, 1, static_cast<uint64_t>(Clock::System().Wall().ns)});
     random_.Texts("new_name", {AnyName()});

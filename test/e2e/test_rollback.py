@@ -483,21 +483,48 @@ def test_tenant_finds_a_directory_that_has_moved_between_partitions(box, cluster
     with fs.mount() as admin:
         for name in "home", "a", "b", "c", "gift":
             (admin / name / "project").mkdir(parents=True)
-            write_synced(admin / name / "project/file", name.encode())
+            write_synced(admin / name / "file", name.encode())
         box.curvefs("snapshot", "create", admin / "gift", "before")
         far = next(name for name in "abc" if partition_of(admin / name) != partition_of(admin / "home"))
-        (admin / far).rename(admin / "home/project/far")
+        (admin / "home/x").mkdir()
+        (admin / far).rename(admin / "home/x/far")
         (admin / "gift").rename(admin / "home/gift")
     token = fs.create_token("home", "--subdir", "/home")[1]
     with fs.mount("--token-file", token) as home:
         box.curvefs("snapshot", "create", home, "s")
         (home / "project").rename(home / "replaced")
-        (home / "replaced/far/project").rename(home / "project")
-        (home / "replaced/far").rmdir()
+        (home / "x/far").rename(home / "project")
     with fs.mount("--token-file", token) as home:
         box.curvefs("snapshot", "rollback", home / "project", "s", says="has not changed")
         assert (home / "project/.snapshots/s/file").read_text() == far
         box.curvefs("snapshot", "diff", home / "gift", "before", code=OPERATION_FAILED, says="outside this mount")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("partitions", [1, 3])
+def test_mounted_directory_has_only_the_snapshots_of_ancestors_that_contained_it(box, cluster, partitions):
+    fs = cluster.create_fs(box, "--partitions", partitions)
+    with fs.mount() as admin:
+        for path in "old/tenant", "new", "middle/lower":
+            (admin / path).mkdir(parents=True)
+        (admin / "middle").rename(admin / "new/middle")
+        write_synced(admin / "old/tenant/file", b"outside")
+        box.curvefs("snapshot", "create", admin / "new", "without")
+        (admin / "old/tenant").rename(tenant := admin / "new/middle/lower/tenant")
+        write_synced(tenant / "file", b"inside")
+        box.curvefs("snapshot", "create", admin / "new", "with")
+    path = "/new/middle/lower/tenant"
+    for as_tenant in False, True:
+        options = ("--token-file", fs.create_token("tenant", "--subdir", path)[1]) if as_tenant else ("--subdir", path)
+        with fs.mount(*options) as mount:
+            write_synced(mount / "file", b"latest")
+            assert os.listdir(mount / ".snapshots") == ["with"]
+            assert not (mount / ".snapshots/without").exists()
+            for command in "diff", "rollback":
+                box.curvefs("snapshot", command, mount, "without", code=OPERATION_FAILED, says="was elsewhere")
+            undo = box.json("snapshot", "rollback", mount, "with")["undo"]
+            assert (mount / "file").read_bytes() == b"inside"
+            box.curvefs("snapshot", "delete", mount, undo)
 
 
 def test_directory_over_its_quota_gets_no_more_snapshots(box, fs):

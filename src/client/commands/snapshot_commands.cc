@@ -89,17 +89,23 @@ Result<Subject> SubjectOf(FileSystem& fs, const ControlFields& arguments, const 
 // if it existed then. Otherwise its path decides, from the closest ancestor that existed.
 Result<InodeId> FindCounterpart(client::SnapshotMeta& meta, const Named& named, InodeId dir) {
   const SnapshotId id(named.snapshot.id());
-  if (const auto top = named.below ? meta.FindDirectory(id, named.below) : meta::Inode(); !top)
-    return Fail(top.error().code(), top.error().code() == Code::kNotFound
-                                        ? "the snapshot was taken while its directory was outside this "
-                                          "mount; use a mount of the whole file system"
-                                        : top.error().message());
+  const InodeId top = named.is_above_mount
+                          ? meta.OriginOf(meta.root()).value_or(client::SnapshotMeta::Origin()).inode
+                          : named.owner;
+  if (const Status s = top ? StatusOnly(meta.FindDirectory(id, top, named.owner)) : Status(); !s.ok())
+    return Fail(s.code() != Code::kNotFound
+                    ? s
+                    : Status(s.code(), named.is_above_mount
+                                           ? "the mounted directory did not exist or was elsewhere when the "
+                                             "snapshot was taken; use a mount of the whole file system"
+                                           : "the snapshot was taken while its directory was outside this "
+                                             "mount; use a mount of the whole file system"));
   InodeId ancestor = dir;
   Result<meta::Inode> found;
   int depth = 0;
   for (;; ++depth) {
     ASSIGN_OR_RETURN(const auto origin, meta.OriginOf(ancestor));
-    found = meta.FindDirectory(id, origin.inode, named.below);
+    found = meta.FindDirectory(id, origin.inode, named.owner);
     if (found) break;
     if (found.error().code() != Code::kNotFound) return Fail(found.error());
     if (IsSnapshotInode(dir) || ancestor == meta.root() || depth == meta::kMaxAncestorWalk) return InodeId();
@@ -167,7 +173,7 @@ Result<Named> CapturePresent(SnapshotService& service, const Subject& subject, c
     auto created = !for_undo ? service.Create("", proto::Snapshot::TEMPORARY, owner, /*for_command=*/true)
                              : service.Create(attempt == 1 ? name : fmt::format("{}-{}", name, attempt),
                                               proto::Snapshot::MANUAL, owner, /*for_command=*/true);
-    if (created) return Named{*std::move(created), owner, owner};
+    if (created) return Named{*std::move(created), owner};
     if (created.error().code() != Code::kExists) return Fail(created.error());
   }
 }
@@ -314,7 +320,7 @@ Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields& argument
     for (const proto::Snapshot& s : catalog.snapshot())
       spaces[SnapshotId(s.id())] = {s.retained_bytes(), s.unique_bytes()};
   }
-  for (const auto& [snapshot, owner, below] : all) {
+  for (const auto& [snapshot, owner, is_above_mount] : all) {
     ControlFields fields = SnapshotFields(snapshot);
     if (const auto space = spaces.find(SnapshotId(snapshot.id()));
         (owner ? owner : kRootInode) != subject.live) {

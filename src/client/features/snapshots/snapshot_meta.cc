@@ -80,8 +80,10 @@ Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir
       ASSIGN_OR_RETURN(at, reader.GetInode(at.parent));
       is_below |= at.id == below;
     }
-    if (!is_below || at.nlink == 0 || at.id != live_.root()) return Fail(Code::kNotFound);
-    return found;
+    if (at.nlink == 0 || at.id != live_.root()) return Fail(Code::kNotFound);
+    if (is_below) return found;
+    ASSIGN_OR_RETURN(is_below, reader_->WasBelow(snapshot, at.id, below));
+    return is_below ? Result<meta::Inode>(found) : Fail(Code::kNotFound);
   };
   Result<meta::Inode> found = reader_->Read(snapshot, read);
   // kStale: the partition is newer than the snapshot. kAccessDenied: it was outside the token's directory.
@@ -93,7 +95,7 @@ Result<meta::Inode> SnapshotMeta::FindDirectory(SnapshotId snapshot, InodeId dir
 
 Result<meta::Inode> SnapshotMeta::RootOf(const Named& named, InodeId top) {
   const SnapshotId id(named.snapshot.id());
-  ASSIGN_OR_RETURN(meta::Inode root, FindDirectory(id, top ? top : live_.root(), named.below));
+  ASSIGN_OR_RETURN(meta::Inode root, FindDirectory(id, top ? top : live_.root(), named.owner));
   return Present(id, std::move(root), top);
 }
 
@@ -113,10 +115,10 @@ Result<std::vector<SnapshotMeta::Named>> SnapshotMeta::ListSnapshots(InodeId dir
                                                                      std::optional<std::string_view> only) {
   std::vector<Named> all;
   std::set<std::string> names;
-  const auto add = [&](const proto::SnapshotCatalog& catalog, InodeId owner, InodeId below) {
+  const auto add = [&](const proto::SnapshotCatalog& catalog, InodeId owner, bool is_above_mount) {
     for (const proto::Snapshot& snapshot : catalog.snapshot()) {
       if (IsVisible(snapshot) && (!only || snapshot.name() == *only) && names.insert(snapshot.name()).second)
-        all.push_back({snapshot, owner, below});
+        all.push_back({snapshot, owner, is_above_mount});
     }
   };
   bool in_mount = true;
@@ -127,14 +129,14 @@ Result<std::vector<SnapshotMeta::Named>> SnapshotMeta::ListSnapshots(InodeId dir
     if (!inode) return Fail(inode.error());
     if (inode->snapshots_digest != 0) {
       ASSIGN_OR_RETURN(const auto catalog, CatalogOf(*inode));
-      add(*catalog, dir, in_mount ? dir : InodeId());
+      add(*catalog, dir, !in_mount);
     }
     in_mount &= dir != live_.root();
     dir = dir == kRootInode ? InodeId() : inode->parent;
   }
   if (!with_whole) return all;
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, ReadCatalog(client_));
-  add(catalog, InodeId(), InodeId());
+  add(catalog, InodeId(), false);
   return all;
 }
 
@@ -152,7 +154,7 @@ Result<meta::Inode> SnapshotMeta::FindView(InodeId dir) {
   ASSIGN_OR_RETURN(const std::vector<Named> all, ListSnapshots(dir, /*with_whole=*/false));
   for (size_t i = 0; i < all.size(); ++i) {
     const bool is_newest = i + 1 == all.size() || all[i + 1].owner != all[i].owner;
-    if (is_newest && FindDirectory(SnapshotId(all[i].snapshot.id()), dir, all[i].below))
+    if (is_newest && FindDirectory(SnapshotId(all[i].snapshot.id()), dir, all[i].owner))
       return GetInode(Present(kViewSnapshot, dir));
   }
   std::string name;

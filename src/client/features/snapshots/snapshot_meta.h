@@ -57,8 +57,8 @@ class SnapshotMeta final : public MetaClient {
 
   struct Named {
     proto::Snapshot snapshot;
-    InodeId owner{};  // The directory whose snapshot it is. 0: the whole file system.
-    InodeId below{};  // The same, unless that is above the mounted directory.
+    InodeId owner{};              // The directory whose snapshot it is. 0: the whole file system.
+    bool is_above_mount = false;  // That directory is an ancestor of the mounted one.
   };
   // Returns the snapshots of a live directory, of its ancestors and of the whole file system. If several have
   // one name, the innermost hides the others. Those of directories may lack their current figures.

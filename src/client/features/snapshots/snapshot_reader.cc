@@ -158,6 +158,31 @@ Status SnapshotReader::SearchProof(SnapshotId snapshot, InodeId parent, InodeId 
   return s;
 }
 
+Result<bool> SnapshotReader::WasBelow(SnapshotId snapshot, InodeId dir, InodeId ancestor) {
+  constexpr size_t kMaxCachedAnswers = 4'096;
+  if (const MutexLock lock(mu_); below_.contains({snapshot, dir, ancestor})) return true;
+  InodeId at = dir;
+  for (int depth = 0; at != ancestor; ++depth) {
+    if (!at || at == kRootInode || depth == meta::kMaxAncestorWalk) return false;
+    const Result<meta::Inode> inode =
+        Read(snapshot, [&](const meta::Reader& reader) { return reader.GetInode(at); });
+    if (inode || inode.error().code() != Code::kAccessDenied) {
+      if (!inode) return Fail(inode.error());
+      at = inode->parent;
+      continue;
+    }
+    proto::ReadSnapshotRequest request;
+    request.set_snapshot_id(snapshot.value);
+    request.set_parent_of(at.value);
+    ASSIGN_OR_RETURN(const auto response, client_.ReadSnapshot(PartitionOf(at), std::move(request)));
+    at = InodeId(response.proof_parent());
+  }
+  const MutexLock lock(mu_);
+  if (below_.size() == kMaxCachedAnswers) below_.clear();
+  below_.emplace(snapshot, dir, ancestor);
+  return true;
+}
+
 Result<std::vector<proto::SubtreeProof>> SnapshotReader::Prove(SnapshotId snapshot,
                                                                std::span<const InodeId> inodes) {
   std::map<PartitionId, std::vector<Range>> partitions;

@@ -3,6 +3,7 @@
 
 #include <absl/container/btree_map.h>
 #include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <functional>
 #include <memory>
@@ -70,6 +71,10 @@ class SnapshotReader {
   Result<std::vector<meta::ChunkRecord>> GetChunkRecords(SnapshotId snapshot, InodeId file, uint64_t offset,
                                                          uint64_t len);
 
+  // Returns whether `dir` was below `ancestor` in the snapshot. With a token for a directory, returns
+  // kAccessDenied if the path led through a directory that is no longer an ancestor of the token's.
+  Result<bool> WasBelow(SnapshotId snapshot, InodeId dir, InodeId ancestor);
+
   // These two are for a token for a directory.
   // Returns one proof for each inode, with which the token may copy it. It must have reached them in the
   // snapshot.
@@ -133,6 +138,8 @@ class SnapshotReader {
   // pages.
   using Proofs = absl::flat_hash_map<std::pair<SnapshotId, uint64_t>, proto::SubtreeProof>;
   Proofs proofs_ CURVEFS_GUARDED_BY(mu_), older_proofs_ CURVEFS_GUARDED_BY(mu_);
+  // The arguments for which WasBelow has returned true.
+  absl::flat_hash_set<std::tuple<SnapshotId, InodeId, InodeId>> below_ CURVEFS_GUARDED_BY(mu_);
   MetadataBudget::Account account_{client_.budget(), mu_, std::bind_front(&SnapshotReader::DropPages, this)};
 };
 

@@ -145,6 +145,7 @@ std::vector<Row> Table() {
         {"proof", kSnapshotRanges},
         {"pin", kUnset},
         {"changed_in", kProven},
+        {"parent_of", kProven},
         {"cursor", kValue}}},
       {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.

@@ -163,11 +163,19 @@ Status ReadSnapshot(const MetaTarget& target, const meta::Reader& reader,
     return {};
   }
   proto::ReadSnapshotRequest empty;
-  ASSIGN_OR_RETURN(const InodeId top, Confine(target, reader, in.header().session_id(), &empty));
+  std::optional<meta::Subtree> live;
+  RETURN_IF_ERROR(ConfineOperation(target, reader, in.header().session_id(), &empty, &live));
   ASSIGN_OR_RETURN(meta::SnapshotMarker marker,
                    meta::GetMarker(reader, partition, SnapshotId(in.snapshot_id())));
   const meta::SnapshotView view(reader.view(), partition, std::move(marker));
-  SnapshotSubtree subtree(view, reader.fs(), top);
+  if (const InodeId dir(in.parent_of()); dir) {
+    if (!live->IsAncestorOfTop(dir) || PartitionOf(dir) != partition)
+      return {Code::kAccessDenied, "the inode is not an ancestor of the token's directory"};
+    const Result<meta::Inode> then = meta::Reader(view, reader.fs()).GetInode(dir);
+    if (then) out->set_proof_parent(then->parent.value);
+    return then || then.error().code() == Code::kNotFound ? Status() : then.error();
+  }
+  SnapshotSubtree subtree(view, reader.fs(), live->top());
   if (in.has_changed_in()) return subtree.ProveChanged(target, in, out);
   RETURN_IF_ERROR(subtree.Check(in, out));
   if (out->missing_proof_size() > 0) return {};
