@@ -128,8 +128,9 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     assert report["errors"] == report["counts"].get("missing-object", 0), (report["counts"], damage[:20])
     read_hostile_tree(admin / "hostile")
     box.run("chattr", "-Rf", "-ia", admin / "hostile", code=None, timeout=600)  # fails for special files
-    box.curvefs("rm", "-r", "--snapshots", *(admin / "hostile").iterdir(), code=None, timeout=scale(60, 600))
     for code in None, 0:  # a file's first name cannot be removed while its next one is under a full quota
+        for entry in list((admin / "hostile").iterdir()):  # the command stops at its first error
+            box.curvefs("rm", "-r", "--snapshots", entry, code=code, timeout=scale(60, 600))
         box.run("find", admin / "hostile", "-mindepth", 1, "-delete", code=code, timeout=scale(30, 600))
     box.curvefs("snapshot", "delete", admin, "after")
     box.curvefs("trash", "empty", admin / "hostile")

@@ -76,6 +76,9 @@ class FuzzRun final : public HandlersTest {
                   FindMetaMethod("UpdateSnapshots"),
                   FindMetaMethod("CloneEntries"),
                   FindMetaMethod("LendRange")};
+        else if (random_.OneIn(12))
+          some = {some[0], FindMetaMethod("Create"), FindMetaMethod("Unlink"), FindMetaMethod("ListTrash"),
+                  FindMetaMethod("Undelete")};
       }
       if (random_.OneIn(500) && open_.empty()) RestartReplica();
       Send(*random_.OneOf(some));
@@ -261,6 +264,14 @@ class FuzzRun final : public HandlersTest {
       lend->clear_loan_id();
       lend->add_loan_id(meta::kLoanBit | number);
     }
+    if (method.name == "Undelete" && random_.OneIn(2))
+      *static_cast<proto::UndeleteRequest*>(request.get())->mutable_id() = tombstone_;
+    // The server's transaction driver takes the cut. This fixture has only the handler, which admits the
+    // request.
+    target.cut = [](const std::vector<PartitionId>& partitions, const ReplyCallback& reply) {
+      EXPECT_EQ(partitions, std::vector{PartitionId(0)});
+      reply(proto::TakeCutResponse().SerializeAsString());
+    };
     MakeSpaceRequestPlausible(method.name, request.get());
     auto* header = HeaderOf<proto::RequestHeader>(request.get());
     if (!random_.OneIn(20)) {  // Random headers are almost always rejected, so mostly send a valid one.
@@ -299,6 +310,10 @@ class FuzzRun final : public HandlersTest {
       for (const auto& operation : static_cast<const proto::ApplyOperationsRequest&>(request).operation())
         served_[kDelegatedCreate] += operation.method() == FindMetaMethod("Create")->number;
     }
+    if (method.name == "ListTrash") {
+      for (const auto& entry : static_cast<proto::ListTrashResponse&>(*response).entry())
+        tombstone_ = entry.id();
+    }
     if (method.name == "PinState") pin_ = static_cast<proto::PinStateResponse&>(*response).pin();
     if (method.name == "AllocateSpace") {
       space_owner_ = static_cast<const proto::AllocateSpaceRequest&>(request).owner();
@@ -320,17 +335,26 @@ class FuzzRun final : public HandlersTest {
   InodeId delegated_;                       // The last inode that the session has acquired.
   proto::AllocateSpaceResponse allocated_;  // The last successful allocation.
   uint64_t space_owner_ = 0;                // Its owner.
+  proto::TombstoneId tombstone_;            // The last one that was listed.
   uint64_t pin_ = 0;                        // The last read view.
   uint64_t next_inode_ = 0;                 // The next reserved inode id.
 };
 
 TEST(MetaserverRequests, DoNotAffectOtherFileSystem) {
   std::map<std::string_view, int> served;
-  test::ForEachSeed(50, [&](uint64_t seed) {
+  const auto run_seed = [&](uint64_t seed) {
     FuzzRun run(seed, &served);
     run.SendRequests();
     EXPECT_EQ(run.FindViolation(), "");
-  });
+  };
+  test::ForEachSeed(50, run_seed);
+  // Some methods rarely succeed, and each new method or field changes what a seed generates.
+  const auto is_served = [&](const MetaMethod& method) { return served[method.name] > 0; };
+  for (uint64_t seed = 51; seed <= 500 && !HasFailure() && !std::ranges::all_of(MetaMethods(), is_served);
+       ++seed) {
+    SCOPED_TRACE(seed);
+    run_seed(seed);
+  }
   if (HasFailure()) return;
   for (const MetaMethod& method : MetaMethods())
     EXPECT_GT(served[method.name], 0) << "no " << method.name << " request succeeded";

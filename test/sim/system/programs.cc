@@ -466,7 +466,9 @@ class Unpacker final : public Program {
       if (!listed && file.written.IsRequiredIn(view)) fail("is missing");
       if (!listed || (view.live() && os::Chance(0.7))) continue;
       ASSIGN_OR_RETURN(const std::string bytes, view.mount.ReadFile(view.root + PathOf(stamp)));
-      if (bytes != ContentOf(stamp) && (!bytes.empty() || file.written.IsRequiredIn(view)))
+      const bool is_unwritten = bytes.empty() || (CachedFile::zeros_may_replace_data &&
+                                                  bytes == std::string(ContentOf(stamp).size(), '\0'));
+      if (bytes != ContentOf(stamp) && (!is_unwritten || file.written.IsRequiredIn(view)))
         fail(bytes.empty() ? "is empty" : "has wrong data");
     }
     return {};

@@ -99,7 +99,8 @@ class RollbackTest : public testing::Test {
       if (!inode.is_file()) continue;
       const BufferList bytes =
           fs_->vfs().admin().data().Read(inode.id, 0, inode.length, inode.length, nullptr).value();
-      for (const BufferSlice& slice : bytes) text += slice.view();
+      for (const BufferSlice& slice : bytes)
+        slice.buffer ? text.append(slice.view()) : text.append(slice.size, '\0');
     }
     return described;
   }
