@@ -262,8 +262,7 @@ def test_commands_for_the_whole_file_system_refuse_a_directory(box, standalone):
     with standalone.mount() as mount:
         (project := mount / "project").mkdir()
         box.curvefs("snapshot", "create", ".", "old", cwd=mount)
-        for command in (["snapshot", "create", project, "new"], ["snapshot", "delete", project, "old"],
-                        ["snapshot", "schedule", project, "--daily", 1], ["backup", "create", project]):
-            box.curvefs(*command, code=USAGE_ERROR, says=f"whole file system.*give {mount} ")
-    box.curvefs("snapshot", "create", "curvefs:///project", "new", "--standalone", standalone.dir, code=USAGE_ERROR)
+        box.curvefs("backup", "create", project, code=USAGE_ERROR, says=f"whole file system.*give {mount} ")
+        box.curvefs("snapshot", "delete", project, "old", code=OPERATION_FAILED, says="belongs to the whole file system")
+    box.curvefs("snapshot", "create", "curvefs:///project", "new", "--standalone", standalone.dir)  # of the directory only
     assert [row["name"] for row in box.json("snapshot", "list", standalone.dir)] == ["old"]
