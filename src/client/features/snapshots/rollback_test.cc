@@ -99,8 +99,7 @@ class RollbackTest : public testing::Test {
       if (!inode.is_file()) continue;
       const BufferList bytes =
           fs_->vfs().admin().data().Read(inode.id, 0, inode.length, inode.length, nullptr).value();
-      for (const BufferSlice& slice : bytes)
-        slice.buffer ? text.append(slice.view()) : text.append(slice.size, '\0');
+      ForEachPiece(bytes, [&](const char* data, size_t size) { text.append(data, size); });
     }
     return described;
   }

@@ -398,8 +398,7 @@ class TreeComparison {
     ASSIGN_OR_RETURN(const BufferList slices,
                      data_.Read(meta_.Present(snapshot, file.id), 0, file.length, file.length, nullptr));
     std::string bytes;
-    for (const BufferSlice& slice : slices)
-      slice.buffer ? bytes.append(slice.view()) : bytes.append(slice.size, '\0');
+    ForEachPiece(slices, [&](const char* data, size_t size) { bytes.append(data, size); });
     return bytes;
   }
 
