@@ -49,6 +49,7 @@ constexpr FlagName kFlagNames[] = {
     {"dev", 0, MS_NODEV},
     {"noexec", MS_NOEXEC, 0},
     {"exec", 0, MS_NOEXEC},
+    {"nosymfollow", 256, 0},  // MS_NOSYMFOLLOW, which glibc lacks before version 2.33.
     {"sync", MS_SYNCHRONOUS, 0},
     {"async", 0, MS_SYNCHRONOUS},
     {"dirsync", MS_DIRSYNC, 0},

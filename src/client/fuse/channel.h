@@ -21,8 +21,8 @@ struct MountOptions {
 };
 
 // Applies one `mount -o` option: ro, rw, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, atime,
-// noatime, nodiratime, relatime, strictatime, allow_other, default_permissions (always on) or fsname=NAME.
-// Returns false for any other option.
+// noatime, nodiratime, relatime, strictatime, nosymfollow, allow_other, default_permissions (always on) or
+// fsname=NAME. Returns false for any other option.
 bool ApplyMountOption(std::string_view option, MountOptions* options);
 
 // Detaches the mount at this path if its connection has ended, so that requests fail with ENOTCONN.

@@ -25,7 +25,7 @@
 namespace curvefs::mount {
 namespace {
 
-constexpr uint64_t kChangeableFlags = MS_NOSUID | MS_NODEV | MS_NOEXEC;
+constexpr uint64_t kChangeableFlags = MS_NOSUID | MS_NODEV | MS_NOEXEC | config::kMountNoSymfollow;
 constexpr uint64_t kFixedFlags = MS_SYNCHRONOUS | MS_DIRSYNC | MS_NODIRATIME;
 
 std::vector<std::string> Split(const std::string& text, char separator) {
@@ -173,7 +173,7 @@ Status Remount(const std::string& mount_point, const std::vector<std::string>& o
   // mount(8) passes every restriction that should remain, and omits exec, suid and dev. A mount of a cluster
   // or a snapshot drops nosuid and nodev only on request, because they are its defaults.
   const bool restricted = fs::IsClusterSource(mount.source) || !running.contains("mount.snapshot = \"\"");
-  uint64_t implied = restricted ? uint64_t{MS_NOEXEC} : kChangeableFlags;
+  uint64_t implied = restricted ? kChangeableFlags & ~uint64_t{MS_NOSUID | MS_NODEV} : kChangeableFlags;
   if (ParentMountCommand().empty()) implied = 0;
   ASSIGN_OR_RETURN(const config::MountConfig requested, RequestedConfig(flags & ~implied, option_lists));
   RETURN_IF_ERROR(CheckUnchanged(requested, flags, running));

@@ -41,6 +41,9 @@ struct Config {
   net::TlsFiles tls() const { return {.ca = tls_ca, .cert = tls_cert, .key = tls_key}; }
 };
 
+// MS_NOSYMFOLLOW, which glibc lacks before version 2.33.
+inline constexpr uint64_t kMountNoSymfollow = 256;
+
 struct MountConfig : Config {
   bool read_only = false;
   std::string subdir;
@@ -188,6 +191,9 @@ const Option* FindMountOption(std::string_view name);
 // Parses `text` and sets the option, which must be from the table of `config`. Returns kInvalid, with the
 // name and the valid values of the option, if the text is not one of them.
 Status SetOption(Config* config, const Option& option, std::string_view text);
+
+// Returns whether ApplyMountOptions knows the name of this item of a list. It does not check the value.
+bool IsKnownMountOption(std::string_view item);
 
 // Applies a comma-separated list as in fstab(5). An item is a standard mount option, NAME=VALUE, or the name
 // of a switch. Returns kInvalid for an unknown option or an invalid value.

@@ -211,7 +211,7 @@ struct KernelOption {
   std::string_view name;
   uint64_t set, clear;
 };
-constexpr std::array<KernelOption, 14> kKernelOptions = {{
+constexpr std::array<KernelOption, 16> kKernelOptions = {{
     {"rw", 0, MS_RDONLY},
     {"dev", 0, MS_NODEV},
     {"nodev", MS_NODEV, 0},
@@ -219,6 +219,8 @@ constexpr std::array<KernelOption, 14> kKernelOptions = {{
     {"nosuid", MS_NOSUID, 0},
     {"exec", 0, MS_NOEXEC},
     {"noexec", MS_NOEXEC, 0},
+    {"symfollow", 0, kMountNoSymfollow},
+    {"nosymfollow", kMountNoSymfollow, 0},
     {"diratime", 0, MS_NODIRATIME},
     {"nodiratime", MS_NODIRATIME, 0},
     {"sync", MS_SYNCHRONOUS, 0},
@@ -247,6 +249,18 @@ constexpr std::array<std::string_view, 15> kIgnoredOptions = {
     "owner",    "group",      "nofail",    "_netdev", "nostrictatime", "default_permissions",
     "acl",      "user_xattr", "norelatime"};
 
+// Generic options that change nothing here. A mount decides itself when it stores times and versions, and
+// Linux has dropped mandatory locks.
+constexpr std::array<std::string_view, 6> kIneffectiveOptions = {"lazytime",   "nolazytime", "iversion",
+                                                                 "noiversion", "mand",       "nomand"};
+constexpr std::array<std::string_view, 4> kIgnoredPrefixes = {"x-", "X-", "comment=", "user="};
+
+bool IsIgnoredOption(std::string_view item) {
+  return std::ranges::count(kIgnoredOptions, item) > 0 || std::ranges::count(kIneffectiveOptions, item) > 0 ||
+         std::ranges::any_of(kIgnoredPrefixes,
+                             [&](std::string_view prefix) { return item.starts_with(prefix); });
+}
+
 Status ApplyMountOption(MountConfig* config, std::string_view item) {
   bool known = false;
   for (const KernelOption& o : kKernelOptions) {
@@ -260,10 +274,7 @@ Status ApplyMountOption(MountConfig* config, std::string_view item) {
     RETURN_IF_ERROR(SetOption(config, *FindMountOption(alias.option), alias.value));
     known = true;
   }
-  if (known || std::ranges::find(kIgnoredOptions, item) != kIgnoredOptions.end() || item.starts_with("x-") ||
-      item.starts_with("X-") || item.starts_with("comment=")) {
-    return {};
-  }
+  if (known || IsIgnoredOption(item)) return {};
   const size_t equals = item.find('=');
   const std::string_view name = item.substr(0, equals);
   const Option* option = FindMountOption(name);
@@ -287,6 +298,12 @@ std::span<const Option> MountOptionTable() {
 
 const Option* FindMountOption(std::string_view name) {
   return FindOption(MountOptionTable(), name);
+}
+
+bool IsKnownMountOption(std::string_view item) {
+  return std::ranges::count(kKernelOptions, item, &KernelOption::name) > 0 ||
+         std::ranges::count(kOptionAliases, item, &OptionAlias::name) > 0 || IsIgnoredOption(item) ||
+         FindMountOption(item.substr(0, item.find('='))) != nullptr;
 }
 
 Status ApplyMountOptions(MountConfig* config, std::string_view list) {
@@ -328,15 +345,18 @@ std::string StandardMountOptionsMarkdown() {
     aliases +=
         fmt::format("{} `{}` is `{}={}`", aliases.empty() ? "" : ",", alias.name, alias.option, alias.value);
   for (const std::string_view name : kIgnoredOptions) ignored += fmt::format(" `{}`", name);
+  for (const std::string_view prefix : kIgnoredPrefixes) ignored += fmt::format(" `{}*`", prefix);
   return fmt::format(
       "\n### Standard options of mount(8) and fstab(5)\n\n"
-      "- Passed to the kernel:{}. Cluster and snapshot mounts default to `nosuid` and `nodev`.\n"
+      "- Passed to the kernel:{}. Cluster and snapshot mounts default to `nosuid` and `nodev`. `nosymfollow` "
+      "needs Linux 5.10.\n"
       "- Shorthand for the options above:{}.\n"
-      "- Accepted because they concern mounting at boot, are handled by mount(8) or are always on:{} `x-*` "
-      "`X-*` `comment=*`.\n"
-      "- `remount` changes `ro`, `rw`, `[no]suid`, `[no]dev` and `[no]exec` on a running mount.\n"
-      "- Any other option is an error.\n",
-      kernel, aliases, ignored);
+      "- Accepted because they concern mounting at boot, are handled by mount(8) or are always on:{}.\n"
+      "- Accepted without effect: `{}`.\n"
+      "- `remount` changes `ro`, `rw`, `[no]suid`, `[no]dev`, `[no]exec` and `[no]symfollow` on a running "
+      "mount.\n"
+      "- Any other option is an error. With `mount -s`, it is ignored with a warning.\n",
+      kernel, aliases, ignored, fmt::join(kIneffectiveOptions, "` `"));
 }
 
 }  // namespace curvefs::config

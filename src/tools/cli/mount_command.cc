@@ -84,6 +84,22 @@ Status UpgradeWithInvitation(const std::string& path, const std::string& text) {
   return upgraded;
 }
 
+// An automounter passes the same options to every type of file system.
+std::vector<std::string> WithoutUnknownOptions(const std::vector<std::string>& option_lists) {
+  std::vector<std::string> known;
+  for (const std::string& list : option_lists) {
+    for (const std::string& item : config::SplitList(list)) {
+      if (item.empty() || item == "remount" || config::IsKnownMountOption(item)) {
+        known.push_back(item);
+      } else {  // The value could be the password of another file system.
+        fmt::print(stderr, "mount.curvefs: warning: ignoring the unknown option '{}'\n",
+                   item.substr(0, item.find('=')));
+      }
+    }
+  }
+  return known;
+}
+
 int RunMount(const MountArgs& args, int usage_exit_code) {
   if (mount::IsRemount(args.option_lists)) {
     std::vector<std::string> lists = args.option_lists;
@@ -203,7 +219,7 @@ int MountHelperMain(int argc, char** argv) {
     return kExitMountUsage;
   };
   MountArgs args;
-  bool fake = false;
+  bool fake = false, sloppy = false;
   for (int i = 1; i < argc; ++i) {
     const std::string arg = argv[i];
     if (arg.size() < 2 || arg[0] != '-') {
@@ -211,12 +227,10 @@ int MountHelperMain(int argc, char** argv) {
       continue;
     }
     for (size_t c = 1; c < arg.size(); ++c) {
-      // -n (no mtab), -s (sloppy) and -v (verbose) have no effect here.
-      if (std::strchr("nsv", arg[c]) != nullptr) continue;
-      if (arg[c] == 'f') {
-        fake = true;
-        continue;
-      }
+      // -n (no mtab) and -v (verbose) have no effect here.
+      fake |= arg[c] == 'f';
+      sloppy |= arg[c] == 's';
+      if (std::strchr("fnsv", arg[c]) != nullptr) continue;
       if (std::strchr("otN", arg[c]) == nullptr) return usage(fmt::format("unknown flag '{}'", arg));
       std::string value = arg.substr(c + 1);
       if (value.empty() && ++i < argc) value = argv[i];
@@ -227,6 +241,7 @@ int MountHelperMain(int argc, char** argv) {
     }
   }
   if (args.operands.size() != 2) return usage("expected a source and a mount point");
+  if (sloppy) args.option_lists = WithoutUnknownOptions(args.option_lists);
   const std::string& source = args.operands[0];
   if (!client::IsInvitationSource(source) || mount::IsRemount(args.option_lists)) {
     (fs::IsClusterSource(source) ? args.cluster : args.standalone) = source;
