@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "client/fuse/abi.h"
+#include "client/fuse/passed_device.h"
 #include "common/base/format.h"
 
 namespace curvefs::fuse {
@@ -195,6 +196,8 @@ bool ApplyMountOption(std::string_view option, MountOptions* options) {
 }
 
 Result<std::unique_ptr<Channel>> Channel::Mount(const std::string& mountpoint, const MountOptions& options) {
+  if (const int fd = options.passed_fd; fd >= 0)
+    return Adopt({.main = fd}, mountpoint, DeviceOfConnection(fd), /*is_passed=*/true);
   RemoveDeadMount(mountpoint);
   char resolved[PATH_MAX];
   if (::realpath(mountpoint.c_str(), resolved) == nullptr) return Fail(FromErrno(errno, mountpoint));
@@ -206,11 +209,14 @@ Result<std::unique_ptr<Channel>> Channel::Mount(const std::string& mountpoint, c
   return Adopt({.main = fd}, resolved, DeviceOf(resolved));
 }
 
-std::unique_ptr<Channel> Channel::Adopt(Devices devices, std::string mountpoint, uint64_t device) {
+std::unique_ptr<Channel> Channel::Adopt(Devices devices, std::string mountpoint, uint64_t device,
+                                        bool is_passed) {
   if (devices.blocking < 0) devices.blocking = CloneDevice(devices.main, 0);
   if (devices.nonblocking < 0 && devices.blocking >= 0)
     devices.nonblocking = CloneDevice(devices.main, O_NONBLOCK);
-  return std::unique_ptr<Channel>(new Channel(devices, std::move(mountpoint), device));
+  std::unique_ptr<Channel> channel(new Channel(devices, std::move(mountpoint), device));
+  channel->is_passed_ = is_passed;
+  return channel;
 }
 
 Channel::Channel(Devices devices, std::string mountpoint, uint64_t device)
@@ -235,7 +241,7 @@ void Channel::CloseDevice() {
 }
 
 Status Channel::Unmount(bool lazy) {
-  if (mountpoint_.empty()) return {};
+  if (mountpoint_.empty() || is_passed_) return {};
   if (uint64_t device = DeviceOf(mountpoint_); device != 0 && device != device_)
     return {};  // Another file system is now mounted there.
   // After the connection has ended, the kernel may reuse our device number for the next mount on this path.

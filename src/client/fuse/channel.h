@@ -18,6 +18,7 @@ struct MountOptions {
   bool allow_other = false;
   unsigned long flags = 0;          // Flags of mount(2), such as MS_RDONLY.
   bool default_permissions = true;  // The kernel checks permissions.
+  int passed_fd = -1;               // If not -1, a helper has already mounted; see passed_device.h.
 };
 
 // Applies one `mount -o` option: ro, rw, suid, nosuid, dev, nodev, exec, noexec, sync, async, dirsync, atime,
@@ -40,11 +41,13 @@ struct Devices {
 class Channel {
  public:
   // Mounts on a directory, with mount(2) if the process is privileged and with fusermount3 otherwise. First
-  // removes a dead mount that a crashed process left there.
+  // removes a dead mount that a crashed process left there. With `options.passed_fd`, it only takes ownership
+  // of that descriptor, and `mountpoint` is empty if it is unknown.
   static Result<std::unique_ptr<Channel>> Mount(const std::string& mountpoint, const MountOptions& options);
   // Takes ownership of the descriptors of an existing mount, and creates missing clones. `device` is the
   // mount's st_dev.
-  static std::unique_ptr<Channel> Adopt(Devices devices, std::string mountpoint, uint64_t device);
+  static std::unique_ptr<Channel> Adopt(Devices devices, std::string mountpoint, uint64_t device,
+                                        bool is_passed = false);
   // For tests: uses the socket `fd` instead of the device, and mounts nothing.
   static std::unique_ptr<Channel> Over(int fd);
   // Closes the device, so that further operations on the mount fail. Does not unmount.
@@ -54,8 +57,9 @@ class Channel {
   Channel& operator=(const Channel&) = delete;
 
   int fd() const { return fd_; }
-  // Returns an absolute path, or an empty string if nothing is mounted.
+  // Returns an absolute path, or an empty string if nothing is mounted or the place is unknown.
   const std::string& mountpoint() const { return mountpoint_; }
+  bool is_passed() const { return is_passed_; }  // A helper has mounted, and Unmount does nothing.
 
   Devices devices() const { return {fd_, blocking_, nonblocking_}; }
   uint64_t device() const { return device_; }
@@ -76,6 +80,7 @@ class Channel {
   std::atomic<int> fd_, blocking_, nonblocking_;
   std::string mountpoint_;
   uint64_t device_ = 0;  // The mount's st_dev, or 0 if unknown.
+  bool is_passed_ = false;
 };
 
 }  // namespace curvefs::fuse

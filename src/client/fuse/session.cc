@@ -82,7 +82,8 @@ Result<std::unique_ptr<Session>> Session::Attach(vfs::Vfs& vfs, int fd, SessionO
 
 std::unique_ptr<Session> Session::Resume(vfs::Vfs& vfs, SessionOptions options, const Connection& connection,
                                          bool crashed, std::span<const LockQueue::Waiter> waiters) {
-  auto channel = Channel::Adopt(connection.devices, options.mountpoint, connection.device);
+  auto channel =
+      Channel::Adopt(connection.devices, options.mountpoint, connection.device, options.mount.passed_fd >= 0);
   std::unique_ptr<Session> session(new Session(vfs, std::move(options), std::move(channel)));
   session->agreed_.flags = connection.protocol_flags;
   session->agreed_.dialect = DialectOf(connection.protocol_flags);
@@ -388,6 +389,10 @@ void Session::WakeWorkers() {
 }
 
 Status Session::Stop(StopMode mode) {
+  if (mode == StopMode::kWait && channel_->is_passed()) {
+    Disconnect();
+    return {};
+  }
   if (mode == StopMode::kWait) {
     MutexLock lock(mu_);
     // Unmounting blocks while the kernel writes back dirty pages, and kAbort must be able to cut that short.
@@ -422,7 +427,9 @@ void Session::Disconnect(Duration grace_period, std::function<bool()> in_use) {
   disconnect_at_ = Clock::System().Steady() + grace_period;
   MutexLock lock(mu_);
   if (disconnector_.joinable() || has_run_) return;
-  LogInfo("the machine is shutting down; disconnecting the mount", {{"path", channel_->mountpoint()}});
+  LogInfo(channel_->is_passed() ? "disconnecting the mount; its helper must unmount it"
+                                : "the machine is shutting down; disconnecting the mount",
+          {{"path", channel_->mountpoint()}});
   disconnector_ = std::jthread([this, in_use = std::move(in_use)] {
     WriteBackPages();  // The process may be killed before the grace period ends.
     ServeWhile([&] {

@@ -61,6 +61,7 @@ class Session {
   };
   // Makes Run() return. Thread-safe and idempotent, but not async-signal-safe; the call must return before
   // the session is destroyed. kWait returns immediately and logs any failure. It may be followed by kAbort.
+  // If a helper has mounted (passed_device.h), neither mode unmounts, and kWait acts like Disconnect().
   Status Stop(StopMode mode);
   // Makes Run() return once the kernel has written back its pages, but does not unmount, so that all later
   // operations fail (ADR 0066). For up to `grace_period`, the session first continues while files are open or

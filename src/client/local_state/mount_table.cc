@@ -122,6 +122,14 @@ Result<MountEntry> FindMount(const std::string& mount_point) {
   return Fail(Code::kNotFound, "nothing is mounted at " + mount_point);
 }
 
+MountEntry FindMountOfDevice(uint64_t device) {
+  const std::string name = fmt::format("{}:{}", major(device), minor(device));
+  for (const MountEntry& mount : CurrentMounts()) {
+    if (mount.device == name && mount.root == "/") return mount;
+  }
+  return {};
+}
+
 Result<std::string> ResolveStandaloneDir(const std::string& path) {
   std::string dir = AbsolutePath(path);
   if (const auto mount = FindMount(dir)) {

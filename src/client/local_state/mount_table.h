@@ -2,6 +2,7 @@
 // /proc or the file system and may block.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -42,6 +43,10 @@ Result<std::string> ResolveStandaloneDir(const std::string& path);
 // Returns the topmost mount at the absolute path `mount_point`. Returns kNotFound unless it is a CurveFS
 // mount.
 Result<MountEntry> FindMount(const std::string& mount_point);
+
+// Returns the first mount of the root of the file system with this st_dev, whatever its type. Returns an
+// empty entry if this mount namespace has none.
+MountEntry FindMountOfDevice(uint64_t device);
 
 // Returns "PID (COMMAND)" for up to `max` processes that have an open file, their working directory, their
 // root or their executable below `mount_point`.

@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "client/fuse/init.h"
+#include "client/fuse/passed_device.h"
 #include "client/fuse/session.h"
 #include "client/local_state/mount_source.h"
 #include "client/local_state/mount_table.h"
@@ -61,8 +62,35 @@ Status CheckMountPoint(const MountRequest& r) {
   return {};
 }
 
+// Only the kernel can enforce these flags, so the helper that has mounted must have set them.
+Status CheckFlagsOfHelper(const MountRequest& r, const fs::MountEntry& mount) {
+  constexpr std::pair<uint64_t, std::string_view> kFlags[] = {{MS_NOSUID, "nosuid"},
+                                                              {MS_NODEV, "nodev"},
+                                                              {MS_NOEXEC, "noexec"},
+                                                              {config::kMountNoSymfollow, "nosymfollow"}};
+  std::vector<std::string_view> missing;
+  for (const auto& [flag, name] : kFlags) {
+    if ((r.config.kernel_flags & flag) != 0 && !mount.options.contains(fmt::format(",{},", name)))
+      missing.push_back(name);
+  }
+  if (missing.empty()) return {};
+  if (mount.mount_point.empty()) {
+    fmt::print(stderr, "curvefs mount: warning: cannot verify that the helper has mounted {} with {}\n",
+               r.mount_point, fmt::join(missing, ","));
+    return {};
+  }
+  return {Code::kInvalid, fmt::format("the helper has mounted {} without {}; add that to the helper's "
+                                      "options, or waive it with an option such as '-o {}'",
+                                      mount.mount_point, fmt::join(missing, ","), missing.front().substr(2))};
+}
+
 // Runs the checks that are possible before the file system is opened.
 Status CheckRequest(const MountRequest& r) {
+  if (const auto fd = r.passed_device()) {
+    RETURN_IF_ERROR(fuse::PreparePassedDevice(*fd));
+    RETURN_IF_ERROR(CheckFlagsOfHelper(r, fs::FindMountOfDevice(fuse::DeviceOfConnection(*fd))));
+    return setup::CheckOptions(r);
+  }
   RETURN_IF_ERROR(CheckMountPoint(r));
   RETURN_IF_ERROR(setup::CheckOptions(r));
   if (::access("/dev/fuse", R_OK | W_OK) == 0) return {};
@@ -100,7 +128,7 @@ std::string LogTarget(const MountRequest& r) {
 
 fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   fuse::SessionOptions o;
-  o.mountpoint = r.mount_point;
+  o.mount.passed_fd = r.passed_device().value_or(-1);
   o.mount.fsname = r.source();
   o.shared = r.is_cluster() && r.config.snapshot.empty();
   o.root = r.root;
@@ -146,6 +174,16 @@ struct Process {
   std::atomic<uint64_t> device{0};  // The st_dev of the current session.
 };
 
+// Returns the directory on which the file system is mounted. If a helper has chosen it, it may be unknown,
+// and the result is then empty.
+std::string MountedPath(const MountRequest& r, const std::optional<Resumption>& resumption) {
+  const auto fd = r.passed_device();
+  if (!fd) return r.mount_point;
+  return fs::FindMountOfDevice(resumption ? resumption->state.connection.device
+                                          : fuse::DeviceOfConnection(*fd))
+      .mount_point;
+}
+
 void NotifySupervisor(const Process& process, const Message& message) {
   if (process.supervisor < 0) return;
   if (const Status sent = SendMessage(process.supervisor, message); !sent.ok())
@@ -157,6 +195,8 @@ void BeginReopening(const MountRequest& r, fuse::Session& session, Process& proc
   Status status;
   if (!r.config.snapshot.empty()) {
     status = {Code::kReadOnly, "a snapshot is always read-only"};
+  } else if (r.config.read_only && r.passed_device()) {
+    status = {Code::kNotSupported, "a helper has mounted it; unmount and mount again"};
   } else if (r.config.read_only) {
     process.reopening.requested = true;
     if (::umount2(r.mount_point.c_str(), UMOUNT_NOFOLLOW) == 0) {
@@ -227,6 +267,7 @@ bool IsMountedReadOnly(uint64_t device) {
 Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::FileSystem& file_system,
                                                     const Process& process) {
   fuse::SessionOptions options = ToSessionOptions(r);
+  options.mountpoint = MountedPath(r, process.resumption);
   options.monitor = &file_system.meters().operations;
   options.squash = file_system.squash();
   if (process.shared != nullptr) options.recovery = &process.shared->table();
@@ -236,6 +277,7 @@ Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::F
     return fuse::Session::Resume(file_system.vfs(), std::move(options), resumed->state.connection,
                                  resumed->crashed, resumed->handover.waiters);
   }
+  if (r.passed_device()) return fuse::Session::Mount(file_system.vfs(), std::move(options));
   const MountPointLock lock(r.mount_point);
   RETURN_IF_ERROR(CheckNotMounted(r.mount_point));  // Another process may have mounted in the meantime.
   return fuse::Session::Mount(file_system.vfs(), std::move(options));
@@ -480,8 +522,8 @@ Status OpenAndServe(const MountRequest& r, Process& process) {
   return ServeSession(r, effective, *file_system, process);
 }
 
-Result<MountResources> ResourcesOf(const MountRequest& r) {
-  MountResources resources{.mount_point = r.mount_point};
+Result<MountResources> ResourcesOf(const MountRequest& r, const std::optional<Resumption>& resumption) {
+  MountResources resources{.mount_point = MountedPath(r, resumption)};
   std::string name = r.dir;
   if (r.is_cluster()) {
     ASSIGN_OR_RETURN(const fs::MountSource source, fs::ParseMountSource(r.cluster));
@@ -514,7 +556,7 @@ Status ServeSessions(const MountRequest& r, Process& process) {
 
 // Starts the supervisor, and serves the mount in its child.
 Status Serve(const MountRequest& r, Readiness& readiness) {
-  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
+  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r, std::nullopt));
   // Signals are not blocked yet, so they can interrupt this wait.
   AwaitPreviousMounts(resources, /*uploads=*/!r.config.read_only);
   BlockMountSignals();
@@ -524,9 +566,10 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
   const auto shared = SharedState::Create();
   if (shared) {
     process.shared = shared->get();
-    ASSIGN_OR_RETURN(process.supervisor, ForkMountProcess({r.mount_point, LogTarget(r), r.config.log_level,
-                                                           report_fd, (*shared)->id()},
-                                                          readiness));
+    ASSIGN_OR_RETURN(process.supervisor,
+                     ForkMountProcess({r.mount_point, LogTarget(r), r.config.log_level, report_fd,
+                                       (*shared)->id(), r.passed_device().value_or(-1)},
+                                      readiness));
   } else {
     std::fprintf(stderr, "curvefs mount: warning: the mount will not survive a crash or an upgrade: %s\n",
                  shared.error().ToString().c_str());
@@ -547,7 +590,7 @@ Status ServeAfterRestart(const Inheritance& inherited, bool* resumed) {
     ASSIGN_OR_RETURN(resumption.handover, shared->GetHandover(message->devices));
   }
   const MountRequest r = resumption.state.request;
-  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r));
+  ASSIGN_OR_RETURN(const MountResources resources, ResourcesOf(r, resumption));
   MountReport report(inherited.report, resources);
   Readiness no_parent(-1);
   Process process{no_parent, report, inherited.socket, shared.get(), resumption.state.credentials,
@@ -611,7 +654,7 @@ Status Mount(const MountRequest& given) {
     readiness.Failed(status);
     return status.ok() ? 0 : 1;
   }));
-  return ProbeMount(request);
+  return request.passed_device() ? Status() : ProbeMount(request);
 }
 
 }  // namespace curvefs::mount

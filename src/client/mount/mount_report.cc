@@ -165,7 +165,7 @@ void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
     hashes >> mount_point;
     const std::vector<std::string> locks{std::istream_iterator<std::string>(hashes), {}};
     const bool conflicts = std::ranges::any_of(locks, is_own);
-    if (!conflicts && mount_point != Hash(resources.mount_point)) continue;
+    if (!conflicts && (resources.mount_point.empty() || mount_point != Hash(resources.mount_point))) continue;
     do {
       const Text text = ReadText(process.report_);
       if (text.state.empty()) break;  // it is starting

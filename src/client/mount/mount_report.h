@@ -25,7 +25,7 @@ namespace curvefs::mount {
 
 // What a mount process occupies until it exits.
 struct MountResources {
-  std::string mount_point;
+  std::string mount_point;         // Empty if it is unknown.
   std::vector<std::string> locks;  // One name for DIR and for each cache directory of the file system.
 };
 

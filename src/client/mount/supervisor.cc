@@ -238,7 +238,7 @@ class Supervisor {
     if (terminating_ && !serving_) {
       Report(LogLevel::kError, "unmounting without a mount process, because none could be started", reason);
       CloseDevices();
-      fuse::RemoveDeadMount(options_.mount_point);
+      if (options_.passed_device < 0) fuse::RemoveDeadMount(options_.mount_point);
       ::_exit(1);
     }
     if (failures_.size() >= kMaxFailures) {
@@ -324,6 +324,7 @@ Result<int> ForkMountProcess(const SupervisorOptions& options, Readiness& readin
   if (child < 0) return Fail(FromErrno(errno, "fork"));
   if (child == 0) return socket;
   ::sigprocmask(SIG_BLOCK, &child_exit, nullptr);
+  if (options.passed_device >= 0) ::close(options.passed_device);
   readiness.LeaveToChild();
   Supervisor(options, child, socket).Run();
 }

@@ -17,6 +17,7 @@ struct SupervisorOptions {
   std::string mount_point;
   std::string log_target, log_level;  // See config::StartLog.
   int report = -1, segment = -1;      // See Inheritance.
+  int passed_device = -1;             // The N of a mount point "/dev/fd/N". The supervisor closes its copy.
 };
 
 // Forks. The calling process becomes the supervisor, and never returns. The child returns its end of the

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <cstdlib>
 #include <filesystem>
 #include <random>
@@ -150,6 +151,15 @@ std::string Absolute(const std::string& path) {
 
 }  // namespace
 
+std::optional<int> MountRequest::passed_device() const {
+  constexpr std::string_view kPrefix = "/dev/fd/";
+  if (!mount_point.starts_with(kPrefix)) return std::nullopt;
+  int fd = -1;
+  const char* const last = mount_point.data() + mount_point.size();
+  const auto [end, error] = std::from_chars(mount_point.data() + kPrefix.size(), last, fd);
+  return error == std::errc() && end == last && fd >= 0 ? std::optional(fd) : std::nullopt;
+}
+
 std::vector<std::string> CacheDirs(const config::MountConfig& c) {
   return absl::StrSplit(c.cache_dir, ':', absl::SkipEmpty());
 }
@@ -244,7 +254,8 @@ void MakePathsAbsolute(MountRequest* request) {
     cache_dirs += (cache_dirs.empty() ? "" : ":") + fs::AbsolutePath(dir);
   c.cache_dir = std::move(cache_dirs);
   if (!request->dir.empty()) request->dir = fs::AbsolutePath(request->dir);
-  if (!request->mount_point.empty()) request->mount_point = fs::AbsolutePath(request->mount_point);
+  if (!request->mount_point.empty() && !request->passed_device())
+    request->mount_point = fs::AbsolutePath(request->mount_point);
 }
 
 fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string client_id) {
@@ -290,7 +301,7 @@ fs::FileSystemOptions ToFileSystemOptions(const MountRequest& r, std::string cli
                .s3_upload_limit = c.s3_upload_limit,
                .s3_download_limit = c.s3_download_limit,
                .s3_timeout = c.s3_timeout};
-  o.objects.mount_point = r.mount_point;
+  if (!r.passed_device()) o.objects.mount_point = r.mount_point;
   const uint64_t memory = c.memory_cache_size;
   o.data.write_cache_bytes = memory / 2;
   o.data.read_cache_bytes = memory - memory / 2;

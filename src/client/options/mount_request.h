@@ -2,6 +2,7 @@
 // code, so an option means the same in both.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -17,12 +18,14 @@ namespace curvefs::setup {
 struct MountRequest {
   std::string dir;          // The directory of a standalone file system.
   std::string cluster;      // The source of a cluster file system; see client/local_state/mount_source.h.
-  std::string mount_point;  // An existing directory. Empty for a client of the library.
+  std::string mount_point;  // An existing directory or "/dev/fd/N". Empty for a client of the library.
   config::MountConfig config;
   bool foreground = false;
   InodeId root = kRootInode;  // The directory of the file system that appears at the mount point.
 
   bool is_cluster() const { return !cluster.empty(); }
+  // Returns N if the mount point is "/dev/fd/N". The number has no meaning in a restarted process.
+  std::optional<int> passed_device() const;
   const std::string& source() const { return is_cluster() ? cluster : dir; }
 };
 

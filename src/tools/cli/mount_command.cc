@@ -148,7 +148,8 @@ void AddMountCommand(Command& parent) {
           "[SOURCE] MNT", &args->operands,
           "SOURCE is an invitation or its file, mds://HOST:PORT[,HOST:PORT...]/NAME, only NAME with --mds, "
           "or the directory of an "
-          "existing standalone file system. Omit it with --standalone. MNT is an existing directory.")
+          "existing standalone file system. Omit it with --standalone. MNT is an existing directory, or "
+          "/dev/fd/N for a /dev/fuse descriptor that a helper has mounted.")
       .Required()
       .Values(1, 2);
   AddMdsAddressOption(command, &args->mds);
