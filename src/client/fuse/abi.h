@@ -14,6 +14,8 @@ namespace curvefs::fuse {
 inline constexpr uint64_t kDirectIoAllowMmap = uint64_t{1} << 36;
 // Version 7.38 (Linux 6.5): announces FUSE_EXPIRE_ONLY.
 inline constexpr uint64_t kHasExpireOnly = uint64_t{1} << 35;
+// Version 7.41 (Linux 6.12): allows ID-mapped mounts.
+inline constexpr uint64_t kAllowIdmap = uint64_t{1} << 40;
 // Version 7.47 (Linux 7.4): forwards syncfs(2), if the mount process has CAP_SYS_ADMIN.
 inline constexpr uint64_t kHasSyncFs = uint64_t{1} << 44;
 

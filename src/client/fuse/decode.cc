@@ -370,7 +370,8 @@ Status DecodeRequest(std::string_view message, Dialect dialect, Request* request
   request->opcode = header.opcode;
   request->unique = header.unique;
   request->inode = InodeId(header.nodeid);
-  request->caller = {.uid = header.uid, .gid = header.gid, .pid = header.pid, .umask = 0};
+  request->caller = {
+      .uid = header.uid, .gid = header.gid, .pid = header.pid, .may_be_mapped = dialect.allows_idmap};
   if (header.len != message.size())
     return {Code::kInvalid,
             fmt::format("FUSE request has {} bytes, but its header declares {}", message.size(), header.len)};

@@ -198,6 +198,7 @@ struct Request {
 struct Dialect {
   bool setxattr_ext = false;       // FUSE_SETXATTR_EXT
   bool reports_privilege = false;  // FUSE_HANDLE_KILLPRIV_V2
+  bool allows_idmap = false;       // FUSE_ALLOW_IDMAP
 };
 
 // Decodes one message. Returns kInvalid if it is malformed; `unique` and `opcode` are still set if the header

@@ -182,7 +182,9 @@ void Handlers::On(Exchange& x, const GetAttr& op) {
 }
 
 void Handlers::On(Exchange& x, const SetAttributes& op) {
-  Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, op.change);
+  vfs::SetAttr change = op.change;
+  change.checked_owner = replier_.owners().Find(x.request.inode);
+  Result<meta::Inode> inode = vfs_.SetAttributes(x.request.caller, x.request.inode, change);
   if (!inode) return replier_.Fail(x, inode.error());
   CacheTimes times = replier_.CacheTimesFor(x, *inode);
   // The kernel applies this reply even if an invalidation has overtaken it.
@@ -394,7 +396,7 @@ void Handlers::On(Exchange& x, const SetFlags& op) {
     return;
   }
   // Kernels before 5.13 forward the ioctl without checking CAP_LINUX_IMMUTABLE.
-  if (x.request.caller.uid != 0) return replier_.Fail(x, Code::kNotPermitted);
+  if (vfs::Identify(x.request.caller).uid != 0) return replier_.Fail(x, Code::kNotPermitted);
   const auto set_and_reply = [this, id, op, reply = x.reply] {
     if (const Status s = vfs_.SetProtection(id, op.protection); !s.ok())
       return reply.Error(ToErrno(s.code()));

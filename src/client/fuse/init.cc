@@ -18,6 +18,7 @@ constexpr uint16_t kCongestion = 48;
 //  - POSIX_LOCKS, FLOCK_LOCKS: with a single mount, the kernel's own locks are sufficient.
 //  - AUTO_INVAL_DATA: pages are invalidated explicitly, not whenever the mtime changes.
 //  - HANDLE_KILLPRIV: unlike _V2, it does not report whether the caller may preserve set-id bits.
+//  - ALLOW_IDMAP: most requests then lack the uid and gid, even if no mount is ID-mapped.
 //  - SPLICE_*: copying cached data once costs less than two more system calls.
 //  - NO_OPEN_SUPPORT, NO_OPENDIR_SUPPORT: the Vfs reports a loss to each handle that was open at the time.
 constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
@@ -30,7 +31,8 @@ constexpr uint64_t kWanted = FUSE_ASYNC_READ | FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT
 
 Dialect DialectOf(uint64_t flags) {
   return {.setxattr_ext = (flags & FUSE_SETXATTR_EXT) != 0,
-          .reports_privilege = (flags & FUSE_HANDLE_KILLPRIV_V2) != 0};
+          .reports_privilege = (flags & FUSE_HANDLE_KILLPRIV_V2) != 0,
+          .allows_idmap = (flags & kAllowIdmap) != 0};
 }
 
 Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
@@ -57,6 +59,10 @@ Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options) {
   // Locks must be visible to other mounts.
   if (options.shared) wanted |= FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS;
   if (options.shared) wanted |= kHasExpireOnly;
+  if (options.allow_idmap) wanted |= kAllowIdmap;
+  if ((wanted & kAllowIdmap & ~offer.flags) != 0)
+    return Fail(Code::kUnsupportedVersion,
+                "--allow-idmap needs Linux 6.12 or later; omit it, or upgrade the kernel");
   agreed.flags = offer.flags & wanted;
   agreed.dialect = DialectOf(agreed.flags);
 

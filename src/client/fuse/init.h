@@ -22,7 +22,7 @@ struct Negotiated {
 Dialect DialectOf(uint64_t flags);
 
 // Enables the wanted features that the kernel offers. Returns kUnsupportedVersion for protocols before 7.27
-// (Linux 4.18).
+// (Linux 4.18), and if the kernel lacks ID-mapped mounts although `options` allow them.
 Result<Negotiated> Negotiate(const Init& offer, const SessionOptions& options);
 
 }  // namespace curvefs::fuse

@@ -90,6 +90,7 @@ void NameHandlers::ForgetNode(InodeId node, uint64_t count) {
   if (RenameGuard::IsTemporary(node)) return replier_.renames().Forget(node);
   vfs_.Forget(node, count);
   if (options_.shared) aliases_.Forget(node, count);
+  replier_.owners().Forget(node);
 }
 
 void NameHandlers::On(Exchange& x, const Forget& op) {
@@ -240,7 +241,9 @@ void NameHandlers::On(Exchange& x, const ReadDir& op) {
                                                : replier_.CacheTimesFor(x, entry.entry->inode, entry.name),
                         entry.entry == nullptr ? 0 : recovery_.GenerationFor(entry.entry->inode)))
           return false;
-        if (entry.entry != nullptr) NoteDirectoryDentry(x, entry.entry->inode, entry.name);
+        if (entry.entry == nullptr) return true;
+        NoteDirectoryDentry(x, entry.entry->inode, entry.name);
+        replier_.owners().Note(entry.entry->inode.id, entry.entry->inode.uid);
         return true;
       },
       !op.no_atime);

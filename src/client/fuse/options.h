@@ -32,6 +32,8 @@ struct SessionOptions {
   // If enabled, the kernel caches no dentries, listings or writes, because the mount must see which user
   // makes each request.
   meta::Squash squash;
+  // Allows ID-mapped mounts; see vfs::Caller::may_be_mapped. `squash` must be disabled.
+  bool allow_idmap = false;
   vfs::RecoveryTable* recovery = nullptr;  // VfsOptions::recovery.
   // Called when the session stops serving, so that the owner of other copies of the descriptors closes them.
   // May be null.

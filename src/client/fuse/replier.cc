@@ -59,6 +59,8 @@ CacheTimes Replier::CacheTimesFor(const Exchange& x, const meta::Inode& inode, s
                                                                    : cache_.NeedsAdmission(inode.id));
   if (hides_pages || refuses_writes) times.attr = {};
   if (!options_.shared) return times;
+  if (!IsOneOf<ReadDir>(x.request))
+    owners_.Note(inode.id, inode.uid);  // An entry may not fit in the listing.
   if (!name.empty() && name != "." && name != "..") {
     const InodeId dir = x.request.inode;
     if (x.cacheable && !options_.squash.enabled())

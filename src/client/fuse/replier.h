@@ -11,6 +11,7 @@
 #include "client/fuse/options.h"
 #include "client/fuse/rename_guard.h"
 #include "client/fuse/reply.h"
+#include "client/fuse/reported_owners.h"
 #include "client/fuse/request_buffer.h"
 #include "client/fuse/squasher.h"
 
@@ -77,6 +78,7 @@ class Replier {
   KernelAttributes& attributes() { return attributes_; }
   KernelNames& names() { return names_; }
   DeletedInodes& deleted() { return deleted_; }
+  ReportedOwners& owners() { return owners_; }
 
   static constexpr uint64_t kPlaceholderBytes = 512;  // One unit of st_blocks.
 
@@ -87,6 +89,7 @@ class Replier {
   RenameGuard renames_;          // Likewise.
   KernelNames names_;            // Likewise.
   DeletedInodes deleted_;        // Likewise.
+  ReportedOwners owners_{options_.shared && options_.allow_idmap};
 };
 
 }  // namespace curvefs::fuse

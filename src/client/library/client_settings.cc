@@ -18,7 +18,7 @@ namespace {
 
 // These configure the kernel, or the handling of its requests.
 constexpr auto kMountOnlyOptions =
-    std::to_array<std::string_view>({"allow-other", "threads", "direct-io", "metrics"});
+    std::to_array<std::string_view>({"allow-other", "allow-idmap", "threads", "direct-io", "metrics"});
 
 Result<config::OptionValues> ParseOptions(const std::vector<std::string>& options) {
   config::OptionValues values;

@@ -133,6 +133,7 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   o.shared = r.is_cluster() && r.config.snapshot.empty();
   o.root = r.root;
   o.mount.allow_other = r.config.allow_other || ::geteuid() == 0;
+  o.allow_idmap = r.config.allow_idmap;
   o.mount.flags = r.config.kernel_flags;
   o.workers = static_cast<int>(r.config.threads);
   // Each background request (read-ahead, write-back) can block a thread on the store. The additional threads
@@ -270,6 +271,10 @@ Result<std::unique_ptr<fuse::Session>> MountSession(const MountRequest& r, fs::F
   options.mountpoint = MountedPath(r, process.resumption);
   options.monitor = &file_system.meters().operations;
   options.squash = file_system.squash();
+  if (options.allow_idmap && options.squash.enabled())
+    return Fail(
+        Code::kInvalid,
+        "--allow-idmap hides the users whom the token squashes; omit it, or use a token without squashing");
   if (process.shared != nullptr) options.recovery = &process.shared->table();
   options.on_disconnect = [&process] { NotifySupervisor(process, {MessageType::kDisconnected}); };
   if (const auto& resumed = process.resumption) {

@@ -179,6 +179,14 @@ Status CheckOptions(const MountRequest& r) {
   if ((r.config.is_given("anon-uid") || r.config.is_given("anon-gid")) && !r.config.root_squash &&
       !r.config.all_squash)
     return {Code::kInvalid, "--anon-uid and --anon-gid need --root-squash or --all-squash"};
+  if (r.config.allow_idmap && (r.config.root_squash || r.config.all_squash))
+    return {Code::kInvalid,
+            "--allow-idmap hides the users whom --root-squash and --all-squash must check; omit one of the "
+            "options"};
+  // The mount identifies callers by their pids, which would be those of the helper's pid namespace.
+  if (r.config.allow_idmap && r.passed_device())
+    return {Code::kInvalid,
+            fmt::format("--allow-idmap does not work with {}; mount on a directory", r.mount_point)};
   if (r.config.cache_dir.empty() && r.config.is_explicit("cache-size")) {
     return {
         Code::kInvalid,

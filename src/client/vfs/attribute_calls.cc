@@ -146,9 +146,12 @@ Result<meta::Inode> AttributeCalls::SetAttributes(const Caller& caller, InodeId 
     const bool as_owner =
         (request.mode && !drops_bits) || (change.what & (SetAttr::kAtime | SetAttr::kMtime)) != 0;
     const Capability instead = as_owner ? Capability::kFowner : Capability::kChown;
-    if (meta_.shared() && (as_owner || request.uid || request.gid) &&
-        !MayActAsOwner(caller, current, instead))
-      return Code::kNotPermitted;
+    if (meta_.shared() && (as_owner || request.uid || request.gid)) {
+      if (!caller.may_be_mapped && !MayActAsOwner(caller, current, instead)) return Code::kNotPermitted;
+      // For a path, the kernel then looks the inode up again and repeats its check.
+      if (change.checked_owner.value_or(current.uid) != current.uid && Identify(caller).uid != 0)
+        return Code::kStale;
+    }
     if (request.uid || request.gid) request.caller_in_group = InGroup(caller, current.gid);
     return {};
   };
@@ -253,7 +256,7 @@ Result<std::string> AttributeCalls::ListXattr(const Caller& caller, InodeId inod
   state_.Count(OperationKind::kListXattr);
   if (VirtualFiles::IsVirtual(inode)) return std::string();
   ASSIGN_OR_RETURN(std::string names, meta_.Execute(meta::ListXattrsOp{inode}));
-  return VisibleXattrs(names, caller.uid == 0);
+  return VisibleXattrs(names, names.contains("trusted.") && Identify(caller).uid == 0);
 }
 
 Status AttributeCalls::RemoveXattr(const Caller&, InodeId inode, std::string_view name) {

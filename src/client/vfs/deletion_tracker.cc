@@ -21,14 +21,15 @@ uint64_t IdentifyProcess(const Caller& caller) {
   };
   thread_local std::array<Identity, 64> cache;
   const uint32_t tid = caller.pid;
+  const uint32_t uid = caller.may_be_mapped ? kUnknownId : caller.uid;  // It must not vary between requests.
   Identity& cached = cache[tid % cache.size()];
   const SteadyTime now = Clock::System().Steady();
-  if (tid != cached.tid || caller.uid != cached.uid || now > cached.valid_until) {
+  if (tid != cached.tid || uid != cached.uid || now > cached.valid_until) {
     std::string boot;
     std::ifstream("/proc/sys/kernel/random/boot_id") >> boot;
     const ProcessStart start = StartOfProcess(tid).value_or(ProcessStart{tid});
-    cached = {tid, caller.uid, now + std::chrono::seconds(1),
-              Xxh3(fmt::format("{} {} {} {}", boot, start.pid, start.boot_time_ns, caller.uid))};
+    cached = {tid, uid, now + std::chrono::seconds(1),
+              Xxh3(fmt::format("{} {} {} {}", boot, start.pid, start.boot_time_ns, uid))};
   }
   return cached.process;
 }
@@ -92,11 +93,12 @@ void DeletionTracker::EndListing(HandleId handle) {
 meta::Deletion DeletionTracker::Describe(const Caller& caller, InodeId dir, std::string_view name) {
   if (retention() == Duration()) return {};
   const uint64_t process = IdentifyProcess(caller);
+  const uint32_t uid = Identify(caller).uid;
   const MutexLock lock(mu_);
   const Activity activity = ActivityOf(process, dir);
   const bool temporary = activity.created.ns != 0 &&
                          ActivityOf(process, InodeId(Xxh3(name, dir.value))).created > activity.listed;
-  return {NextTime(), process, caller.uid, activity.listed, /*entries=*/0, temporary};
+  return {NextTime(), process, uid, activity.listed, /*entries=*/0, temporary};
 }
 
 void DeletionTracker::NoteDeleted(const meta::Deletion& deletion, InodeId dir, const meta::Inode& deleted) {

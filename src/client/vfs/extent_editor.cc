@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "client/vfs/process_info.h"
 #include "common/base/blocking.h"
 #include "meta/model/ops/protection.h"
 
@@ -30,7 +31,7 @@ Status ExtentEditor::Fallocate(const Caller& caller, InodeId id, HandleId handle
   const bool keep_size = (mode & FALLOC_FL_KEEP_SIZE) != 0;
   const bool zero = (mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0;
   if ((mode & FALLOC_FL_PUNCH_HOLE) != 0 && !keep_size) return Code::kNotSupported;
-  const bool kill = caller.uid != 0;
+  const bool kill = Identify(caller).uid != 0;
   const NodeRef node = nodes_.Activate(id);
   if (!keep_size) RETURN_IF_ERROR(CollectPagesBelow(*node, offset + len));
   // The committed length must be current before dirty bytes are dropped or the file is extended.
@@ -84,13 +85,14 @@ Result<size_t> ExtentEditor::CopyFileRange(const Caller& caller, InodeId from, u
   ASSIGN_OR_RETURN(const meta::Inode destination, meta_.GetInode(to));
   RETURN_IF_ERROR(meta::CheckUnprotected(destination));
   RETURN_IF_ERROR(CollectPagesBelow(*nodes_.Activate(to), to_offset));
+  const bool kill = Identify(caller).uid != 0;
   if (from != to && CopiesByWriting(seen)) {
     ASSIGN_OR_RETURN(const BufferList read, data_.Read(from, from_offset, len, seen.length, nullptr));
     const size_t n = TotalSize(read);
     BufferSlice bytes{Buffer::Make(n), 0, n};
     CopyOut(read, bytes.buffer->data());
     return writer_.Write(to, to_handle, to_offset, std::move(bytes),
-                         {.kill_suid_gid = caller.uid != 0, .caller = caller});
+                         {.kill_suid_gid = kill, .caller = caller});
   }
   // The owner of an imported object can delete it, so a copy must not share it. After this error, the kernel
   // and the library read and write the bytes.
@@ -117,7 +119,7 @@ Result<size_t> ExtentEditor::CopyFileRange(const Caller& caller, InodeId from, u
                                  .to = to,
                                  .to_offset = to_offset + copied,
                                  .len = len - copied,
-                                 .kill_suid_gid = caller.uid != 0};
+                                 .kill_suid_gid = kill};
       auto reply = meta_.Execute(request);
       if (!reply) return reply.error();
       copied += reply->bytes;
@@ -131,7 +133,7 @@ Result<size_t> ExtentEditor::CopyFileRange(const Caller& caller, InodeId from, u
     }
     return Status();
   });
-  if (copied > 0 && caller.uid != 0) {
+  if (copied > 0 && kill) {
     ASSIGN_OR_RETURN(meta::Inode target, meta_.GetInode(to));
     ASSIGN_OR_RETURN(target, attributes_.DropForeignSetgid(caller, std::move(target)));
   }

@@ -63,10 +63,13 @@ Result<Entry> Namespace::Lookup(const Caller& caller, InodeId parent, std::strin
   // The kernel checks only today's ancestors, and the directory may have been more private in the snapshot.
   // The entry is never cached, so each path walk comes here.
   const bool in_view = IsSnapshotInode(parent) && meta_.IsView(parent);
-  if (in_view && caller.uid != 0) {
+  const Caller user = in_view || inode->id == client::kTrashDirectory ? Identify(caller) : caller;
+  // The trash holds what all users have deleted. The kernel would admit any user who is mapped to its owner.
+  if (caller.may_be_mapped && inode->id == client::kTrashDirectory && user.uid != 0 && user.uid != inode->uid)
+    return Fail(Code::kAccessDenied);
+  if (in_view && user.uid != 0) {
     ASSIGN_OR_RETURN(const InodeId former_parent, meta_.FormerParentOf(inode->id));
-    RETURN_IF_ERROR(
-        CheckPathAccess(meta_, {caller.uid, caller.gid, GroupsOf(caller)}, former_parent, kMayExecute));
+    RETURN_IF_ERROR(CheckPathAccess(meta_, {user.uid, user.gid, GroupsOf(user)}, former_parent, kMayExecute));
   }
   state_.lost_names.NoteFound(parent, name, *inode);
   Entry entry = attributes_.MakeEntry(*std::move(inode), dirty);

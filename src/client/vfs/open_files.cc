@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "client/meta/request_context.h"
+#include "client/vfs/process_info.h"
 #include "common/base/blocking.h"
 #include "common/base/log.h"
 #include "meta/model/ops/protection.h"
@@ -59,7 +60,9 @@ Result<Opened> OpenFiles::Open(const Caller& caller, InodeId id, int flags, bool
   const NodeRef node = nodes_.Activate(id);
   if (state_.virtuals.IsControl(id)) {
     std::optional<ControlUser> user;
-    if (caller.uid != 0 && caller.uid != options_.control_uid) user = {caller.uid, GroupsOf(caller)};
+    const Caller sender = Identify(caller);
+    if (sender.uid == kUnknownId) return Fail(Code::kAccessDenied);
+    if (sender.uid != 0 && sender.uid != options_.control_uid) user = {sender.uid, GroupsOf(sender)};
     if (user && id != VirtualFiles::IdOf(VirtualFile::kUserControl)) return Fail(Code::kAccessDenied);
     if ((flags & O_ACCMODE) == O_WRONLY)
       return Fail(Code::kInvalid,

@@ -29,6 +29,10 @@ bool AclGrants(const Identity& user, const meta::Inode& inode, const meta::Acl& 
 bool Grants(const Identity& user, const meta::Inode& inode, const meta::Acl& acl, uint32_t wanted) {
   if (user.is_root()) return (wanted & kMayExecute) == 0 || inode.is_dir() || (inode.mode & 0111) != 0;
   if (user.uid == inode.uid) return (wanted & ~(inode.mode >> 6)) == 0;
+  // An unknown user could be one to whom the mode or the ACL grants less than to the others.
+  if (user.uid == kUnknownId)
+    return (wanted & ~(inode.mode & inode.mode >> 3 & inode.mode >> 6)) == 0 &&
+           std::ranges::all_of(acl, [&](const meta::AclEntry& entry) { return (wanted & ~entry.perm) == 0; });
   // Linux ignores an ACL whose mask is empty.
   if (!acl.empty() && (inode.mode & S_IRWXG) != 0) return AclGrants(user, inode, acl, wanted);
   return (wanted & ~(inode.mode >> (user.IsMemberOf(inode.gid) ? 3 : 0))) == 0;

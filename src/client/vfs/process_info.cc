@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <array>
 #include <cstdio>
+#include <filesystem>
 #include <fstream>
 #include <sstream>
 #include <string>
@@ -58,6 +59,23 @@ uint64_t AddressOfNewPath(long number, const std::array<uint64_t, 4>& arguments)
 
 }  // namespace
 
+Caller Identify(Caller caller) {
+  if (caller.uid != kUnknownId || caller.pid == 0) return caller;
+  const std::string process = "/proc/" + std::to_string(caller.pid);
+  std::error_code ignored;
+  if (!std::filesystem::equivalent(process + "/ns/user", "/proc/self/ns/user", ignored)) return caller;
+  Caller found = caller;
+  std::ifstream status(process + "/status");
+  for (std::string line; std::getline(status, line);) {
+    // The last of the four IDs applies to files.
+    std::sscanf(line.c_str(), "Uid: %*u %*u %*u %u", &found.uid);
+    std::sscanf(line.c_str(), "Gid: %*u %*u %*u %u", &found.gid);
+    // A thread of the kernel's NFS server appears as root, whichever user it acts for.
+    if (line == "Kthread:\t0") return found;
+  }
+  return caller;
+}
+
 bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability instead) {
   if (caller.uid == 0 || caller.uid == inode.uid) return true;
   if (caller.groups) return false;
@@ -77,6 +95,7 @@ bool MayActAsOwner(const Caller& caller, const meta::Inode& inode, Capability in
 
 std::vector<uint32_t> GroupsOf(const Caller& caller) {
   std::vector<uint32_t> groups{caller.gid};
+  if (caller.uid == kUnknownId) return groups;
   if (caller.groups) {
     groups.insert(groups.end(), caller.groups->begin(), caller.groups->end());
     return groups;
@@ -93,7 +112,8 @@ std::vector<uint32_t> GroupsOf(const Caller& caller) {
 }
 
 bool InGroup(const Caller& caller, uint32_t gid) {
-  return caller.uid == 0 || caller.gid == gid || std::ranges::count(GroupsOf(caller), gid) > 0;
+  const Caller user = Identify(caller);
+  return user.uid == 0 || user.gid == gid || std::ranges::count(GroupsOf(user), gid) > 0;
 }
 
 // FUSE does not pass the intent of a lookup. See proc_pid_syscall(5) for the format.

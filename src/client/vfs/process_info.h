@@ -9,6 +9,11 @@
 
 namespace curvefs::vfs {
 
+// Returns the caller with the uid and gid that the kernel has withheld because of ID-mapped mounts. They are
+// the process's own, without any mapping. They remain kUnknownId for a kernel thread, and for a process that
+// is invisible or in another user namespace. Reads /proc only if the uid is unknown.
+Caller Identify(Caller caller);
+
 // Bit numbers from capabilities(7).
 enum class Capability : uint8_t { kChown = 0, kFowner = 3 };
 // Returns whether the caller is root, owns the file, or has the capability `instead`.

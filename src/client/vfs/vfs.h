@@ -39,6 +39,9 @@
 
 namespace curvefs::vfs {
 
+// The uid and gid of a caller who has not been identified. No file or ACL names it.
+inline constexpr uint32_t kUnknownId = UINT32_MAX;
+
 // The credentials of the process that made a request.
 struct Caller {
   uint32_t uid = 0;
@@ -47,6 +50,9 @@ struct Caller {
   uint32_t umask = 0;
   // If set, these are the supplementary groups, and the groups and capabilities of `pid` do not apply.
   std::optional<std::span<const uint32_t>> groups;
+  // The request may come through an ID-mapped mount. If it creates an inode, `uid` and `gid` are the owner of
+  // that. Otherwise they are kUnknownId; see Identify in process_info.h.
+  bool may_be_mapped = false;
 };
 
 // Returns the caller's primary and supplementary groups. May read them from /proc.
@@ -98,6 +104,8 @@ struct SetAttr {
   Timestamp atime, mtime, ctime;
   bool by_handle = false;  // From ftruncate(2) or the kernel's writeback, but never from futimens(3).
   HandleId handle = 0;     // The open file if `by_handle`. After a loss, it cannot extend the file.
+  // For a caller that `may_be_mapped`: the owner against which the kernel has checked the permission.
+  std::optional<uint32_t> checked_owner{};
 };
 
 struct StatFs {

@@ -69,7 +69,7 @@ struct MountConfig : Config {
   Duration trash = Duration();
   std::string atime = "relatime";
   uint64_t threads = 0;
-  bool allow_other = false;
+  bool allow_other = false, allow_idmap = false;
   bool root_squash = false, all_squash = false;
   uint64_t anon_uid = 65534, anon_gid = 65534;
   Duration timeout = Duration();

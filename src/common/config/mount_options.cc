@@ -31,6 +31,10 @@ std::vector<row::Group> MountGroups() {
            Basic(Switch("allow-other", &C::allow_other,
                         "Let other users access the mount. Always on when root mounts. Other users need "
                         "user_allow_other in /etc/fuse.conf to set it.")),
+           Switch("allow-idmap", &C::allow_idmap,
+                  "Allow ID-mapped bind mounts of this mount, as pods with user namespaces need. Requires "
+                  "Linux 6.12, and excludes squashing. Processes in other user namespaces then cannot run "
+                  "commands on the mount."),
            Switch("root-squash", &C::root_squash,
                   "Treat root as the anonymous user, as NFS does. A token can require this. The kernel then "
                   "caches no dentries and forwards each write immediately."),
