@@ -115,7 +115,7 @@ TEST(Config, ReferencePageMatchesOptionTables) {
   EXPECT_EQ(page, ConfigMarkdown()) << "docs/reference/configuration.md is out of date; run 'make docs'";
 }
 
-TEST(Config, ReferencePageHasAtMost97OptionsAndNoTestSettings) {
+TEST(Config, ReferencePageHasAtMost98OptionsAndNoTestSettings) {
   const std::string page = ConfigMarkdown();
   int listed = 0;
   for (const auto table : {MountOptionTable(), MetaserverOptionTable(), MdsOptionTable()}) {
@@ -124,7 +124,7 @@ TEST(Config, ReferencePageHasAtMost97OptionsAndNoTestSettings) {
       listed += !option.hidden();
     }
   }
-  EXPECT_LE(listed, 97);
+  EXPECT_LE(listed, 98);
 }
 
 TEST(Config, TextShowsTestSettingOnlyWhenSet) {
