@@ -3,7 +3,7 @@ curvefs_library(rocks DIRS kv/rocks USES curvefs_kv rocksdb)
 # A program or shared library can leave out this engine with the property WITHOUT_ROCKSDB.
 target_link_libraries(curvefs_kv INTERFACE $<$<NOT:$<BOOL:$<TARGET_PROPERTY:WITHOUT_ROCKSDB>>>:curvefs_rocks>)
 # The tests check the hand-written record codecs against the classes generated from records.proto.
-curvefs_folder(meta DIRS model model/ops USES curvefs_kv PROTO meta/proto/records.proto)
+curvefs_folder(meta DIRS model model/ops USES curvefs_kv absl::node_hash_map PROTO meta/proto/records.proto)
 add_subdirectory(proto)
 curvefs_folder(copyset DIRS copyset USES curvefs_object curvefs_proto absl::flat_hash_map absl::flat_hash_set)
 

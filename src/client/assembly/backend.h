@@ -22,6 +22,8 @@ class Backend {
     meta::Squash squash;              // The users that the token squashes.
     StoreUrl url;  // With the settings of this mount. May be empty unless the store is a bucket.
     ObjectsOptions options;
+    std::string fork_uuid;         // Set for a fork, whose `owner` has the UUID of its family.
+    bool shares_cache = false;     // The disk cache may be in use by a mount of another member of the family.
     bool may_serve_group = false;  // The token and the options let this client be a member of group().
   };
 
@@ -51,6 +53,7 @@ class Backend {
   virtual Maintainer::Duties Duties(Duration trash_retention) const = 0;
   virtual client::MetaClient& meta() = 0;
   virtual client::SnapshotClient& snapshots() = 0;
+  virtual client::ForkClient* forks() { return nullptr; }
   // Whether the token is for a directory.
   virtual bool confined() const { return false; }
   // Sets the functions in `options`.

@@ -29,6 +29,11 @@ Result<BackupService::Settings> FetchBackupSettings(client::MdsClient& mds, FsId
   settings.stored.set_incremental(info.incremental_backups());
   *settings.stored.mutable_token() = response.token();
   settings.stored.set_shares_keys(info.has_s3_keys());
+  if (info.has_fork()) {
+    proto::ForkInfo& fork = *settings.stored.mutable_fork() = info.fork();
+    fork.clear_added_bytes();
+    fork.clear_added_inodes();
+  }
   if (info.has_replica()) *settings.stored.mutable_replica() = info.replica();
   return settings;
 }
@@ -57,6 +62,7 @@ proto::FsInfo ReplicaAsFs(const proto::BackupSettings& settings) {
   proto::FsInfo fs;
   fs.set_fs_name(settings.image().name());
   fs.set_uuid(settings.image().uuid());
+  if (settings.has_fork()) *fs.mutable_fork() = settings.fork();
   if (settings.replica().has_s3()) {
     *fs.mutable_s3() = settings.replica().s3();
   } else {
@@ -77,6 +83,32 @@ Result<OpenedObjects> OpenReplicaStore(Disk& disk, const proto::BackupSettings& 
   ObjectsOptions access = WithReplicaKeys(options, settings);
   access.as_replica = true;
   return OpenDataStore(disk, ReplicaAsFs(settings), access, /*read_only=*/false, std::move(metadata));
+}
+
+Status FinishForkDeletion(client::MdsClient& mds, const proto::FsInfo& fork, const ForkDeletion& how) {
+  const auto delete_all = [&](Result<OpenedObjects> opened) -> Status {
+    RETURN_IF_ERROR(opened ? opened->writable : opened.error());
+    uint64_t foreign;
+    return StatusOnly(DeleteAllObjects(fork, *opened->store, how.progress, &foreign));
+  };
+  RETURN_IF_ERROR(
+      delete_all(OpenDataStore(Disk::Posix(), fork, how.store, /*read_only=*/false, how.metadata)));
+  if (fork.has_replica()) {
+    proto::BackupSettings settings;
+    ASSIGN_OR_RETURN(*settings.mutable_image(), ImageOf(fork));
+    *settings.mutable_fork() = fork.fork();
+    *settings.mutable_replica() = fork.replica();
+    if (how.replica_keys) *settings.mutable_replica_keys() = *how.replica_keys;
+    RETURN_IF_ERROR(
+        delete_all(OpenReplicaStore(Disk::Posix(), settings, {.s3_ca = how.store.s3_ca}, how.metadata)));
+  }
+  proto::DeleteForkRequest request;
+  request.set_fs_name(fork.fs_name());
+  request.set_uuid(fork.uuid());
+  request.set_token(how.token);
+  request.set_objects_deleted(true);
+  const Status s = StatusOnly(mds.Call<proto::DeleteForkResponse>("MdsService/DeleteFork", request));
+  return s.code() == Code::kNotFound ? Status() : s;
 }
 
 }  // namespace curvefs::fs

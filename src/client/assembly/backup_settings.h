@@ -30,4 +30,19 @@ Result<OpenedObjects> OpenReplicaStore(Disk& disk, const proto::BackupSettings& 
                                        const ObjectsOptions& options,
                                        std::shared_ptr<MetadataGeneration> metadata);
 
+// Access to a family of forks, with the rights of its first file system.
+struct ForkDeletion {
+  std::string token;
+  std::shared_ptr<MetadataGeneration> metadata;
+  ObjectsOptions store;
+  std::optional<proto::S3Keys> replica_keys;
+  std::function<void(uint64_t deleted)> progress = [](uint64_t) {};
+};
+inline bool AwaitsForkDeletion(const proto::FsInfo& fs) {
+  return fs.has_fork() && fs.state() == proto::FS_DELETING && fs.data_left();
+}
+// Deletes the objects and the backups of such a fork, in the data store and in the replica, and then lets the
+// MDS forget it. Returns kNotOwner unless the family owns both stores. May be repeated after a failure.
+Status FinishForkDeletion(client::MdsClient& mds, const proto::FsInfo& fork, const ForkDeletion& how);
+
 }  // namespace curvefs::fs

@@ -14,6 +14,7 @@
 #include "client/assembly/cluster_generation.h"
 #include "client/features/cache_group/cache_group.h"
 #include "client/features/snapshots/cluster_snapshots.h"
+#include "client/features/snapshots/forks.h"
 #include "client/features/volumes/volume_space.h"
 #include "client/local_state/mount_identity.h"
 #include "client/local_state/mount_source.h"
@@ -99,6 +100,8 @@ class ClusterBackend final : public Backend {
     ASSIGN_OR_RETURN(store.opened, OpenDataStore(disk_, fs, objects, read_only, std::move(generation)));
     store.owner.emplace(description_, name(), [this] { return registry_->Announce(); });
     store.read_only = session_->read_only();
+    if (fs.has_fork()) store.fork_uuid = fs.uuid();
+    store.shares_cache = fs.has_fork() || fs.was_forked();
     store.squash = session_->squash();
     ASSIGN_OR_RETURN(store.url, fs.has_s3() ? S3StoreUrl(fs, objects) : StoreUrl());
     store.options = objects;
@@ -143,9 +146,15 @@ class ClusterBackend final : public Backend {
     ASSIGN_OR_RETURN(meta_, client::ClusterMeta::Open(std::move(to)));
 
     snapshots_.emplace(*meta_, std::bind_front(&vfs::OperationMonitor::CountBulk, &meters_.operations));
-    InodeId top = options.restart ? options.restart->live_root : kRootInode;
+    const InodeId fs_root = session_->fs().has_fork() ? InodeId(session_->fs().root_inode_id()) : kRootInode;
+    meta_->SetFsRoot(fs_root);
+    forks_.emplace(
+        *mds_, *meta_,
+        client::ForkClient::Base{fs_, source_.ToString(), tls_, token_, session_->subdir(), options.subdir,
+                                 session_->fs().require_token(), session_->read_only()});
+    InodeId top = options.restart ? options.restart->live_root : fs_root;
     if (!options.restart) {
-      const auto found = ResolveDirectory(*meta_, kRootInode, session_->subdir());
+      const auto found = ResolveDirectory(*meta_, fs_root, session_->subdir());
       if (!found) {
         return {found.error().code(),
                 fmt::format("the token is for the directory {}, but {}", session_->subdir(), found.error())};
@@ -182,6 +191,8 @@ class ClusterBackend final : public Backend {
     if (group_ != nullptr && confined() && !encoded())
       options->data.avoids_whole_packs = [this] { return group_->has_members(); };
     options->vfs.gather_appends = options->cluster.delegations;
+    if (session_->fs().has_fork())
+      options->vfs.inherited_before = {(session_->fs().fork().created_s() + 1) * 1'000'000'000};
     options->vfs.store_close = true;  // Close-to-open consistency.
     return {};
   }
@@ -211,6 +222,7 @@ class ClusterBackend final : public Backend {
   }
   client::MetaClient& meta() override { return *meta_; }
   client::SnapshotClient& snapshots() override { return *snapshots_; }
+  client::ForkClient* forks() override { return &*forks_; }
   group::CacheGroup* group() override { return group_.get(); }
   bool confined() const override { return session_->confined(); }
   void ConfigureBackups(BackupService::Options* options) override {
@@ -367,7 +379,8 @@ class ClusterBackend final : public Backend {
     if (!attached_) return;
     image_ = ImageOf(fs).value_or(image_);
     image_.set_wrapped_key(session_->codes().wrapped_key());  // Only the reply to the mount request has it.
-    meta_->quotas().SetLimits({fs.capacity(), fs.inodes()});
+    // In a fork of a directory, the limits are the quota of that directory.
+    if (meta_->fs_root() == kRootInode) meta_->quotas().SetLimits({fs.capacity(), fs.inodes()});
     maintained_by_service_ = !fs.maintenance().worker().empty();
     // A service has no key for the encrypted backups of version 0.1.0.
     scheduled_by_service_ = maintained_by_service_ && fs.maintenance().follows_schedules() &&
@@ -432,6 +445,7 @@ class ClusterBackend final : public Backend {
   std::unique_ptr<client::WritebackRegistry> registry_;
   std::unique_ptr<client::ClusterMeta> meta_;
   std::optional<client::ClusterSnapshots> snapshots_;
+  std::optional<client::ForkClient> forks_;
   std::shared_ptr<client::MdsSession> session_;  // The store holds a weak pointer, to fetch credentials.
   std::shared_ptr<client::SpaceManager> space_;  // Null unless the data is on a volume.
   std::unique_ptr<client::FreedObjectsTask> freed_;

@@ -8,6 +8,7 @@
 #include "client/assembly/fs_info.h"
 #include "client/features/backup/backup.h"
 #include "client/local_state/mount_table.h"
+#include "common/base/fork_objects.h"
 #include "common/base/format.h"
 #include "common/base/json.h"
 #include "common/base/private_path.h"
@@ -205,8 +206,10 @@ Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions&
   return {};
 }
 
-Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
+Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, ObjectsOptions options,
                                     bool read_only, std::shared_ptr<MetadataGeneration> metadata) {
+  options.fork_number = fs.fork().number();
+  options.fork_tag = fs.fork().tag();
   if (fs.storage_case() == proto::FsInfo::kDirectory) {
     std::string directory = fs.directory();
     if (options.data) {
@@ -230,7 +233,8 @@ Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const O
     RETURN_IF_ERROR(status);
     if (!read_only) RETURN_IF_ERROR(timed.MakeDir(directory + kObjects));
     OpenedObjects opened;
-    opened.store = store::MakeTimedDirectoryStore(disk, directory + kObjects, options.s3_timeout);
+    opened.store = SelectFamilyMember(
+        store::MakeTimedDirectoryStore(disk, directory + kObjects, options.s3_timeout), options);
     opened.unclaim = [&disk, directory] { return UnclaimDirectory(disk, directory); };
     if (metadata != nullptr && !read_only)
       RETURN_IF_ERROR(
@@ -270,6 +274,7 @@ Result<proto::FsImage> ImageOf(const proto::FsInfo& fs) {
   image.set_s3_storage_class(fs.s3().storage_class());
   image.set_trash_s(fs.trash_s());
   image.set_require_token(fs.require_token());
+  image.set_fork_number(fs.fork().number());
   return image;
 }
 
@@ -316,7 +321,8 @@ Result<uint64_t> DeleteAllObjects(const proto::FsInfo& fs, store::ObjectStore& o
     RETURN_IF_ERROR(objects.List(
         from,
         [&](const store::ObjectName& name) {
-          if (name.fs == ObjectFsOf(fs))
+          if (name.fs == ObjectFsOf(fs) || ForkNumberOf(name.object_id) != 0 ||
+              (fs.has_fork() && store::IsBackupObject(name)))
             batch.push_back(name);
           else
             ++skipped;

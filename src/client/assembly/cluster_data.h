@@ -29,7 +29,7 @@ Status ClaimDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions&
 // and the S3 settings in `options` override those in `fs`. Returns kNotFound if the store has no marker, and
 // kExists if it belongs to another file system. Ownership is checked against `metadata`; a caller that passes
 // null must not write or delete objects.
-Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, const ObjectsOptions& options,
+Result<OpenedObjects> OpenDataStore(Disk& disk, const proto::FsInfo& fs, ObjectsOptions options,
                                     bool read_only, std::shared_ptr<MetadataGeneration> metadata = nullptr);
 // Returns the S3 store that `fs` records, with the S3 settings in `options` applied. Returns kInvalid if
 // those are malformed.

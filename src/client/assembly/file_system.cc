@@ -66,7 +66,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   ASSIGN_OR_RETURN(Backend::Store store, backend_->OpenStore(options));
   opened_ = std::move(store.opened);
   const FsDescription description = store.owner->fs;
-  uuid_ = description.uuid;
+  is_fork_ = !store.fork_uuid.empty();
+  uuid_ = is_fork_ ? store.fork_uuid : description.uuid;
   // The kernel's inode ids would refer to unrelated files.
   if (options.restart && !options.restart->uuid.empty() && options.restart->uuid != uuid()) {
     return {Code::kStale,
@@ -99,6 +100,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   opened_.store =
       store::MakeForeignStore(std::move(opened_.store), encrypted ? &RefuseToCache : read_foreign);
   options.stack.skip_hung_cache = options.restart.has_value();
+  options.stack.borrow_busy_cache |= store.shares_cache;
   if (group() != nullptr) {
     options.stack.add_group = std::bind_front(&group::GroupReader::Wrap, &group()->reader());
     options.stack.serves_group = store.may_serve_group;
@@ -124,7 +126,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
     ASSIGN_OR_RETURN(const DiskSpace space, stack_.objects->Space());
     TuneForVolume(space.total_bytes, &options.data);
   }
-  options.data.compact_existing_data = !read_only_;
+  options.data.compact_existing_data = !read_only_ && !is_fork_;  // A fork would stop sharing what it reads.
   if (encrypted) {
     options.data.encrypted = true;
     options.data.inline_max = options.data.staged_max = 0;  // The metadata is not encrypted.
@@ -282,6 +284,10 @@ void FileSystem::GiveUp() {
 
 client::MetaClient& FileSystem::meta() {
   return *meta_;
+}
+
+client::ForkClient* FileSystem::forks() {
+  return backend_->forks();
 }
 
 group::CacheGroup* FileSystem::group() {

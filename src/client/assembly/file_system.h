@@ -29,8 +29,9 @@
 #include "store/object_store.h"
 
 namespace curvefs::client {
+class ForkClient;
 class SnapshotMeta;
-}
+}  // namespace curvefs::client
 
 namespace curvefs::group {
 class CacheGroup;
@@ -143,6 +144,7 @@ class FileSystem {
   client::MetaClient& meta();
   client::SnapshotMeta& snapshot_meta() { return *meta_; }  // The same object as meta().
   Maintainer& maintainer() { return *maintainer_; }
+  client::ForkClient* forks();  // Null for a standalone file system.
   Buckets& buckets() { return *buckets_; }
   // Call it before the first import, so that programs that cannot read imports refuse the file system.
   Status EnableImports();
@@ -157,6 +159,7 @@ class FileSystem {
   Result<std::optional<Timestamp>> ProbeStore();
 
   bool is_cluster() const { return is_cluster_; }
+  bool is_fork() const { return is_fork_; }
   const std::string& uuid() const { return uuid_; }
   const std::string& wrapped_key() const {
     return wrapped_key_;
@@ -186,7 +189,7 @@ class FileSystem {
   Status FinishUploads();
 
   std::string uuid_, wrapped_key_;
-  bool is_cluster_ = false;
+  bool is_cluster_ = false, is_fork_ = false;
   bool read_only_ = false;
   meta::Squash squash_;
   std::atomic<bool> gave_up_{false};

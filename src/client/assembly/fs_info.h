@@ -29,4 +29,9 @@ std::string DescribeMounts(const proto::FsInfo& fs);
 // A sentence to append to errors that are caused by existing mounts.
 inline constexpr char kDeadMountHint[] = "The record of a crashed mount is removed when its session expires";
 
+// Returns the id of the first file system in the family of forks that `fs` belongs to, which may be its own.
+inline uint32_t FamilyIdOf(const proto::FsInfo& fs) {
+  return fs.has_fork() ? fs.fork().family_fs_id() : fs.fs_id();
+}
+
 }  // namespace curvefs::fs

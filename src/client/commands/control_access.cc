@@ -37,15 +37,19 @@ bool HasOperandKind(const ControlValue& value, ControlCommand::Kind kind) {
   return false;
 }
 
-Status CheckControlRights(const FileSystem& fs, uint32_t rights, const ControlProgress& sender) {
+Status CheckControlRights(FileSystem& fs, uint32_t rights, const ControlProgress& sender) {
   if ((rights & ControlCommand::kUnsquashed) != 0 && fs.squash().enabled())
     return {Code::kAccessDenied, "this mount squashes root; run the command on a mount without squashing"};
+  if ((rights & ControlCommand::kHost) != 0 && sender.in_container())
+    return {Code::kAccessDenied,
+            "a process in a container cannot use the credentials of the mount; give it an invitation, and "
+            "use that instead of the path"};
   if ((rights & ControlCommand::kWrite) != 0) RETURN_IF_ERROR(fs.CheckWritable());
   const bool needs_writer = (rights & ControlCommand::kWrite) != 0 ||
                             ((rights & ControlCommand::kProcess) != 0 && fs.CheckWritable().ok());
   if (needs_writer && !sender.opened_for_writing())
     return {Code::kReadOnly, "the mount is read-only at this path; run the command on a writable mount"};
-  if ((rights & ControlCommand::kWholeFs) != 0 && fs.live_root() != kRootInode)
+  if ((rights & ControlCommand::kWholeFs) != 0 && !fs.snapshot_meta().shows_whole_fs())
     return {Code::kAccessDenied,
             "this mount shows only a directory; run the command on a mount of the whole file system"};
   return {};

@@ -23,6 +23,7 @@ struct ControlCommand {
     kWholeFs = 2,     // Neither --subdir nor a token restricts the mount to a directory.
     kUnsquashed = 4,  // The mount does not squash root. For commands that bypass permissions.
     kProcess = 8,     // Like kWrite, unless the whole mount is read-only. For the state of its process.
+    kHost = 16,       // The sender is in the PID namespace of the mount. For commands that issue credentials.
   };
   enum Kind {
     kFlag,

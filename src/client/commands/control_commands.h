@@ -15,8 +15,8 @@ Result<ControlFields> RunControlCommand(FileSystem& fs, const ControlRequest& re
 
 // The handlers in the other files of this directory. Only RunControlCommand may call them.
 ControlHandler SnapshotCreate, SnapshotList, SnapshotDelete, SnapshotDiff, SnapshotRollback, SnapshotSchedule,
-    SetSchedule, EmptyTreeCommand, BackupCreate, BackupList, CloneCommand, TrashList, TrashRestore,
-    TrashEmpty, ImportCommand, ImportCopyCommand, ExportCommand;
+    ForkCreate, ForkDelete, SetSchedule, EmptyTreeCommand, BackupCreate, BackupList, CloneCommand, TrashList,
+    TrashRestore, TrashEmpty, ImportCommand, ImportCopyCommand, ExportCommand;
 
 // Returns the row that "backup_list" reports for a backup, without what only the catalog knows.
 ControlFields BackupFields(const ListedBackup& backup);

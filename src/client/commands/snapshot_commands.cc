@@ -1,4 +1,4 @@
-// The control commands for snapshots, rollbacks, backups, clones and the removal of trees.
+// The control commands for snapshots, rollbacks, forks, backups, clones and the removal of trees.
 #include <absl/cleanup/cleanup.h>
 #include <unistd.h>
 
@@ -11,6 +11,7 @@
 #include "client/features/buckets/foreign_check.h"
 #include "client/features/maintenance/maintainer.h"
 #include "client/features/snapshots/clone_tree.h"
+#include "client/features/snapshots/forks.h"
 #include "client/features/snapshots/rollback.h"
 #include "client/meta/walk_tree.h"
 #include "client/vfs/permissions.h"
@@ -18,6 +19,7 @@
 #include "common/base/inode_number.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
+#include "meta/model/forks.h"
 
 namespace curvefs::fs {
 namespace {
@@ -51,9 +53,10 @@ struct Subject {
   InodeId live;                       // Its real id.
   std::optional<vfs::Identity> user;  // Set unless the sender may bypass permissions.
   bool administers = false;           // The sender may change the snapshots of the whole file system.
+  InodeId fs_root{};
 
   // Returns the owner of a new snapshot, as in Named.
-  InodeId owner() const { return administers && live == kRootInode ? InodeId() : live; }
+  InodeId owner() const { return administers && live == fs_root ? InodeId() : live; }
 };
 
 std::optional<vfs::Identity> UnprivilegedSender(const FileSystem& fs, const ControlProgress& progress) {
@@ -74,7 +77,8 @@ Result<Subject> SubjectOf(FileSystem& fs, const ControlFields& arguments, const 
     return Fail(Code::kReadOnly, "a snapshot cannot be modified; give the live path");
   ASSIGN_OR_RETURN(const auto origin, fs.snapshot_meta().OriginOf(dir));
   Subject subject{dir, origin.inode, UnprivilegedSender(fs, progress)};
-  subject.administers = !subject.user && fs.live_root() == kRootInode;
+  subject.administers = !subject.user && fs.snapshot_meta().shows_whole_fs();
+  subject.fs_root = fs.meta().fs_root();
   if (!subject.user) return subject;
   RETURN_IF_ERROR(vfs::CheckPathAccess(fs.meta(), *subject.user, dir, vfs::kMayExecute));
   ASSIGN_OR_RETURN(const meta::Inode inode, fs.meta().GetInode(dir));
@@ -265,9 +269,16 @@ Result<TreeDiff> Compare(FileSystem& fs, const Named& from, InodeId before, cons
   auto diff =
       DiffTrees(fs.snapshot_meta(), client, fs.vfs().admin().data(), {SnapshotId(from.snapshot.id()), before},
                 {SnapshotId(to.snapshot.id()), after}, only, [&] { return progress.CheckCancelled(); });
-  RETURN_IF_ERROR(CheckStillExists(client, from));
+  if (!fs.is_fork() || from.snapshot.id() != meta::kForkStart.value)
+    RETURN_IF_ERROR(CheckStillExists(client, from));
   RETURN_IF_ERROR(CheckStillExists(client, to));
   return diff;
+}
+
+Status ForksNeedCluster() {
+  return {Code::kNotSupported,
+          "forks need a cluster; use 'curvefs clone', or move the file system into one with 'curvefs server "
+          "init' and 'curvefs fs share'"};
 }
 
 Status CheckAdministers(const Subject& subject) {
@@ -323,7 +334,7 @@ Result<ControlFields> SnapshotList(FileSystem& fs, const ControlFields& argument
   for (const auto& [snapshot, owner, is_above_mount] : all) {
     ControlFields fields = SnapshotFields(snapshot);
     if (const auto space = spaces.find(SnapshotId(snapshot.id()));
-        (owner ? owner : kRootInode) != subject.live) {
+        (owner ? owner : subject.fs_root) != subject.live) {
       fields["inherited"] = true;
     } else if (space != spaces.end()) {
       fields["retained_bytes"] = space->second.retained_bytes;
@@ -339,7 +350,7 @@ Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& argume
   ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
   ASSIGN_OR_RETURN(const Subject subject, SubjectOf(fs, arguments, progress, Need::kLiveOwnership));
   ASSIGN_OR_RETURN(const Named named, fs.snapshot_meta().FindSnapshot(subject.live, name));
-  if ((named.owner ? named.owner : kRootInode) != subject.live)
+  if ((named.owner ? named.owner : subject.fs_root) != subject.live)
     return Fail(
         Code::kAccessDenied,
         fmt::format("the snapshot '{}' belongs to {}, so it can only be deleted there", ToPrintable(name),
@@ -351,7 +362,8 @@ Result<ControlFields> SnapshotDelete(FileSystem& fs, const ControlFields& argume
   return SnapshotFields(named.snapshot);
 }
 
-// With "present", compares with a temporary snapshot instead of "new".
+// With "present", compares with a temporary snapshot instead of "new". "origin" stands for the start of a
+// fork, and replaces "old".
 Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& arguments,
                                    ControlProgress& progress) {
   SnapshotService& service = fs.maintainer().snapshots();
@@ -363,7 +375,12 @@ Result<ControlFields> SnapshotDiff(FileSystem& fs, const ControlFields& argument
   // The sender may no longer own the live directory.
   if (present && subject.user && subject.dir != subject.live)
     return Fail(Code::kAccessDenied, "give the live path to compare with the present");
-  ASSIGN_OR_RETURN(const Named from, meta.FindSnapshot(subject.live, old_name));
+  Named start;
+  start.snapshot.set_id(meta::kForkStart.value);
+  if (FlagIn(arguments, "origin") && !fs.is_fork())
+    return Fail(Code::kInvalid, "the file system is not a fork; see 'curvefs help snapshot diff'");
+  ASSIGN_OR_RETURN(const Named from,
+                   FlagIn(arguments, "origin") ? start : meta.FindSnapshot(subject.live, old_name));
   ASSIGN_OR_RETURN(const Named to, present ? CapturePresent(service, subject, from, /*for_undo=*/false)
                                            : meta.FindSnapshot(subject.live, new_name));
   const absl::Cleanup release = [&] {
@@ -430,6 +447,29 @@ Result<ControlFields> SnapshotRollback(FileSystem& fs, const ControlFields& argu
   if (!s.ok() && has_begun) return Fail(DescribeIncompleteRollback(service.client(), target, present, s));
   RETURN_IF_ERROR(s);
   return result;
+}
+
+// Forks the directory "inode", which may be in a snapshot. Returns the fields of client::NewFork.
+Result<ControlFields> ForkCreate(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
+  if (fs.forks() == nullptr) return Fail(ForksNeedCluster());
+  ASSIGN_OR_RETURN(const InodeId dir, DirectoryOperand(fs, arguments));
+  client::ForkOptions options{.ttl_s = NumberIn(arguments, "ttl_s"),
+                              .limits = {NumberIn(arguments, "capacity"), NumberIn(arguments, "inodes")}};
+  ASSIGN_OR_RETURN(options.name, Base64Decode(TextIn(arguments, "name")));
+  if (!IsSnapshotInode(dir)) RETURN_IF_ERROR(fs.vfs().SyncFs());
+  ASSIGN_OR_RETURN(
+      const client::NewFork fork,
+      fs.forks()->Create(fs.snapshot_meta(), fs.maintainer().snapshots().client(), dir, options));
+  ControlFields fields{{"name", options.name}, {"source", fork.source}};
+  if (!fork.token.empty()) fields["token"] = fork.token;
+  if (!fork.invitation.empty()) fields["invitation"] = fork.invitation;
+  return fields;
+}
+
+Result<ControlFields> ForkDelete(FileSystem& fs, const ControlFields& arguments, ControlProgress&) {
+  ASSIGN_OR_RETURN(const std::string name, Base64Decode(TextIn(arguments, "name")));
+  RETURN_IF_ERROR(fs.forks() != nullptr ? fs.forks()->Delete(name) : ForksNeedCluster());
+  return ControlFields{{"name", name}};
 }
 
 // Sets the fields of the schedule that are given, and returns all of them.

@@ -79,6 +79,7 @@ class ControlProgress {
   bool cancelled() const { return reply_ != nullptr && reply_->cancelled(); }
   std::optional<vfs::ControlUser> user() const { return reply_ != nullptr ? reply_->user() : std::nullopt; }
   bool opened_for_writing() const { return reply_ == nullptr || reply_->opened_for_writing(); }
+  bool in_container() const { return reply_ != nullptr && reply_->in_container(); }
   void AllowInterruption() {
     if (reply_ != nullptr) reply_->AllowInterruption();
   }

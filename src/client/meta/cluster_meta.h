@@ -40,6 +40,8 @@ class ClusterMeta final : public MetaClient {
   Result<Layout> FetchLayout();
   // Sets the directory that is mounted. Call before other threads use this object.
   void SetRoot(InodeId root) { root_ = root; }
+  // Likewise, sets the root of the file system, which in a fork need not be kRootInode.
+  void SetFsRoot(InodeId root) { context_.root = root; }
   // Likewise, declares that the token is confined to a subtree.
   void SetConfined(bool confined) { confined_ = confined; }
   bool confined() const { return confined_; }
@@ -60,6 +62,7 @@ class ClusterMeta final : public MetaClient {
   FsId fs() const override { return context_.fs; }
   FsId object_fs() const override { return original_fs_ ? original_fs_ : fs(); }  // Valid after FetchLayout.
   InodeId root() const override { return root_; }
+  InodeId fs_root() const override { return context_.root; }
   std::vector<PartitionId> KnownPartitions(bool refresh) override;
 
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;

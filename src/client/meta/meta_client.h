@@ -45,6 +45,7 @@ class NamespaceClient {
   virtual FsId object_fs() const { return fs(); }
   // The directory that is mounted.
   virtual InodeId root() const = 0;
+  virtual InodeId fs_root() const { return kRootInode; }  // It differs in the fork of a directory.
   // Returns the partitions that the mount knows. With `refresh`, it first tries to learn about new ones.
   virtual std::vector<PartitionId> KnownPartitions(bool refresh) = 0;
 

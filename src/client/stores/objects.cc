@@ -25,6 +25,7 @@
 #include "store/cloud/credentials.h"
 #include "store/cloud/location.h"
 #include "store/cloud/store.h"
+#include "store/family_store.h"
 #include "store/forwarding_store.h"
 #include "store/lazy_store.h"
 
@@ -361,6 +362,13 @@ Result<StoreUrl> ResolveStoreUrl(const StoreUrl& remembered, bool fresh, const O
   return url;
 }
 
+std::unique_ptr<store::ObjectStore> SelectFamilyMember(std::unique_ptr<store::ObjectStore> store,
+                                                       const ObjectsOptions& options) {
+  return options.with_forks
+             ? std::move(store)
+             : store::MakeFamilyMemberStore(std::move(store), options.fork_number, options.fork_tag);
+}
+
 Status GuardDirectoryStore(Disk& disk, const std::string& directory, const std::string& uuid,
                            const ObjectsOptions& options, std::shared_ptr<MetadataGeneration> metadata,
                            OpenedObjects* opened) {
@@ -386,8 +394,10 @@ Result<OpenedObjects> OpenObjects(Disk& disk, FsDir& dir, const StoreUrl& url, c
   const std::string objects = dir.objects_dir();
   // If the disk of DIR hangs, so does the journal, and a time limit would only cost speed.
   const bool separate = IsMountRoot(objects);
-  opened.store = separate ? store::MakeTimedDirectoryStore(disk, objects, options.s3_timeout)
-                          : store::MakeDirectoryStore(disk, objects);
+  opened.store =
+      SelectFamilyMember(separate ? store::MakeTimedDirectoryStore(disk, objects, options.s3_timeout)
+                                  : store::MakeDirectoryStore(disk, objects),
+                         options);
   if (use == ObjectsUse::kRead) return opened;
   // A copy of DIR has objects of its own, unless another directory is mounted at DIR/objects.
   if (!separate) {
@@ -437,8 +447,9 @@ Result<OpenedObjects> OpenVolumeObjects(const FsDescription& description, const 
 
 Result<std::unique_ptr<store::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, const ObjectsOptions& options) {
   if (const std::string_view prefix = "dir:"; options.data->starts_with(prefix))
-    return store::MakeTimedDirectoryStore(disk, options.data->substr(prefix.size()) + "/objects",
-                                          options.s3_timeout);
+    return SelectFamilyMember(store::MakeTimedDirectoryStore(
+                                  disk, options.data->substr(prefix.size()) + "/objects", options.s3_timeout),
+                              options);
   if (!cloud::ProviderOf(*options.data))
     return Fail(Code::kInvalid,
                 fmt::format("'{}' is neither s3://BUCKET/PREFIX nor dir:PATH", *options.data));
@@ -450,7 +461,7 @@ Result<std::unique_ptr<store::ObjectStore>> OpenStoreOfUnknownFs(Disk& disk, con
   ASSIGN_OR_RETURN(std::shared_ptr<cloud::Client> client,
                    cloud::Client::Make(client_options, CredentialSourceFor(disk, location.provider, options),
                                        Clock::System()));
-  return cloud::MakeS3Store(client, location);
+  return SelectFamilyMember(cloud::MakeS3Store(client, location), options);
 }
 
 Status SuggestImport(const Status& error, const ObjectsOptions& options, const std::string& create,
@@ -545,7 +556,7 @@ Result<OpenedObjects> OpenS3Objects(Disk& disk, const FsDescription& description
   ASSIGN_OR_RETURN(std::shared_ptr<cloud::Client> client,
                    cloud::Client::Make(client_options, CredentialSourceFor(disk, location.provider, options),
                                        Clock::System()));
-  opened.store = cloud::MakeS3Store(client, location);
+  opened.store = SelectFamilyMember(cloud::MakeS3Store(client, location), options);
   if (metadata != nullptr && use != ObjectsUse::kRead) {
     opened.ownership =
         std::make_shared<StoreOwnership>(S3Marker(client, location, description), std::move(metadata),

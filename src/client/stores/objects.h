@@ -44,6 +44,10 @@ struct ObjectsOptions {
   std::string mount_point;
   // Accepts S3 credentials that cannot delete objects. See OpenedObjects::may_delete.
   bool deletion_optional = false;
+  // Whose objects the store lists and deletes; see store/family_store.h. OpenDataStore sets the first two
+  // itself.
+  uint32_t fork_number = 0, fork_tag = 0;
+  bool with_forks = false;  // Those of all members of the family, under their stored names.
   bool as_replica = false;  // The store is the replica of the file system.
   // Opens the device of a volume. Tests replace it.
   std::function<Result<std::unique_ptr<store::BlockDevice>>(const std::string& url, bool writable)>
@@ -105,6 +109,10 @@ struct OpenedObjects {
 // kCreate claims the store for the file system. kUse and kRead require that the store already belongs to it,
 // and kRead never writes.
 enum class ObjectsUse { kCreate, kUse, kRead };
+
+// Returns the part of a directory or a bucket that `options` selects.
+std::unique_ptr<store::ObjectStore> SelectFamilyMember(std::unique_ptr<store::ObjectStore> store,
+                                                       const ObjectsOptions& options);
 
 // Returns the generation of a standalone file system. `dir` must outlive the result.
 std::shared_ptr<MetadataGeneration> MakeDirGeneration(FsDir& dir);

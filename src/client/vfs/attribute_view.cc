@@ -158,7 +158,7 @@ bool AttributeView::UpdateAtime(const meta::Inode& inode) {
     // As the kernel does for local file systems: once after each change, and once a day.
     constexpr int64_t kDay = 86'400'000'000'000;
     bool due = inode.atime <= inode.mtime || inode.atime <= inode.ctime || now.ns - inode.atime.ns >= kDay;
-    if (!due) return false;
+    if (!due || inode.ctime < options_.inherited_before) return false;
   }
   if (now == inode.atime) return false;
   return meta_.NoteAccess(inode.id, now).ok();

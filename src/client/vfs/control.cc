@@ -12,7 +12,9 @@ namespace curvefs::vfs {
 
 class ControlFiles::Exchange final : public ControlReply {
  public:
-  Exchange(std::optional<ControlUser> user, bool for_writing) : user_(user), for_writing_(for_writing) {}
+  Exchange(std::optional<ControlUser> user, bool for_writing, bool in_container)
+      : user_(user), for_writing_(for_writing), in_container_(in_container) {}
+  bool in_container() const override { return in_container_; }
   bool opened_for_writing() const override { return for_writing_; }
   std::optional<ControlUser> user() const override { return user_; }
   void AllowInterruption() override { interruptible_ = true; }
@@ -82,7 +84,7 @@ class ControlFiles::Exchange final : public ControlReply {
 
  private:
   const std::optional<ControlUser> user_;
-  const bool for_writing_;
+  const bool for_writing_, in_container_;
   std::atomic<bool> interruptible_ = false;
   mutable Mutex mu_;
   CondVar lines_, drained_;
@@ -91,7 +93,8 @@ class ControlFiles::Exchange final : public ControlReply {
               cancelled_ CURVEFS_GUARDED_BY(mu_) = false;
 };
 
-Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user, bool for_writing) {
+Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user, bool for_writing,
+                          bool in_container) {
   Reap();
   MutexLock lock(mu_);
   if (stopped_) return {Code::kBusy, "the mount is shutting down"};
@@ -99,7 +102,7 @@ Status ControlFiles::Open(uint64_t handle, std::optional<ControlUser> user, bool
   if (open_.size() >= limit || running_.size() >= limit)
     return {Code::kBusy,
             fmt::format("{} commands are running on this mount; retry when one has finished", limit)};
-  open_.emplace(handle, std::make_shared<Exchange>(user, for_writing));
+  open_.emplace(handle, std::make_shared<Exchange>(user, for_writing, in_container));
   return {};
 }
 

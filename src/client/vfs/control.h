@@ -58,6 +58,7 @@ class ControlReply {
   // Returns whether the kernel let the sender open the file for writing, which a read-only bind mount
   // refuses.
   virtual bool opened_for_writing() const { return false; }
+  virtual bool in_container() const { return false; }  // See IsInContainer.
   // Declares that an upgrade of the mount may end the command instead of waiting for it.
   virtual void AllowInterruption() {}
 };
@@ -78,7 +79,8 @@ class ControlFiles {
 
   bool enabled() const { return static_cast<bool>(service_); }
   // Returns kBusy if too many are open. Unprivileged users can take only half of them.
-  Status Open(uint64_t handle, std::optional<ControlUser> user = std::nullopt, bool for_writing = false);
+  Status Open(uint64_t handle, std::optional<ControlUser> user = std::nullopt, bool for_writing = false,
+              bool in_container = false);
   Status Write(uint64_t handle, std::string_view part);
   Result<std::string> Read(uint64_t handle, size_t n);  // An empty result means end of file.
   void Close(uint64_t handle);

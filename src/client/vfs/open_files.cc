@@ -68,7 +68,9 @@ Result<Opened> OpenFiles::Open(const Caller& caller, InodeId id, int flags, bool
       return Fail(Code::kInvalid,
                   ".curvefs.control cannot be opened write-only; open it for reading and writing");
     Opened opened = AddHandle(*node, {.flags = flags});
-    if (Status s = state_.control.Open(opened.handle, user, (flags & O_ACCMODE) == O_RDWR); !s.ok()) {
+    if (Status s =
+            state_.control.Open(opened.handle, user, (flags & O_ACCMODE) == O_RDWR, IsInContainer(caller));
+        !s.ok()) {
       Release(id, opened.handle);
       return Fail(s);
     }

@@ -154,6 +154,17 @@ int64_t BootTimeNs() {
 }
 
 // The start time is field 22 of /proc/PID/stat; see proc_pid_stat(5).
+bool IsInContainer(const Caller& caller) {
+  // The line has the id in the namespace of /proc, and one more for each namespace below it.
+  const auto depth = [](const std::string& process) {
+    std::ifstream status("/proc/" + process + "/status");
+    std::string line;
+    while (std::getline(status, line) && !line.starts_with("NSpid:")) line.clear();
+    return std::ranges::count(line, '\t');
+  };
+  return caller.pid == 0 || depth(std::to_string(caller.pid)) != depth("self");
+}
+
 std::optional<ProcessStart> StartOfProcess(uint32_t tid) {
   ProcessStart process;
   std::ifstream status("/proc/" + std::to_string(tid) + "/status");

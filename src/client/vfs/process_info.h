@@ -26,6 +26,9 @@ bool InGroup(const Caller& caller, uint32_t gid);
 // Linux 5.7.
 bool IsCreatingName(const Caller& caller, std::string_view name);
 
+// Returns true unless the caller is known to be in the PID namespace of this process.
+bool IsInContainer(const Caller& caller);
+
 // Returns CLOCK_BOOTTIME in nanoseconds.
 int64_t BootTimeNs();
 struct ProcessStart {

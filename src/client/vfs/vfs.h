@@ -159,6 +159,9 @@ struct VfsOptions {
   // when it writes pages back. Otherwise each write sets them.
   bool kernel_times = true;
   enum class Atime { kRelatime, kNoatime, kStrict } atime = Atime::kRelatime;
+  // With kRelatime, reading an inode whose ctime is earlier leaves its access time alone, so a fork need not
+  // copy it.
+  Timestamp inherited_before{INT64_MIN};
   bool dir_atime = true;                    // Listing a directory updates its access time.
   Duration trash = Duration();              // The trash retention period. Zero disables the trash.
   std::string config_text;                  // The contents of .curvefs.config.

@@ -123,6 +123,8 @@ class Command {
   void SetDescription(std::string text) { description_ = std::move(text); }
   // Adds a shell command to the help, optionally below a comment.
   void AddExample(std::string command_line, std::string comment = "");
+  // Selects this subcommand if the next word is neither a subcommand nor a request for help.
+  void SetDefaultCommand(std::string name) { default_command_ = std::move(name); }
   // Enables --version, which prints "curvefs VERSION".
   void SetVersion(std::string version) { version_ = std::move(version); }
 
@@ -148,6 +150,7 @@ class Command {
   // For example, "curvefs fs create".
   std::string full_name() const { return path_.empty() ? "curvefs" : "curvefs " + path_; }
   const std::string& version() const { return version_; }
+  const std::string& default_command() const { return default_command_; }
   const Action& action() const { return action_; }
   const Forwarder& forwarder() const { return forwarder_; }
   std::list<Command>& commands() { return commands_; }
@@ -162,7 +165,7 @@ class Command {
   std::vector<HelpEntry> HelpEntries(bool all) const;
 
   const std::string path_, summary_;
-  std::string description_, version_;
+  std::string description_, version_, default_command_;
   std::string section_;       // The heading for subsequent additions. Empty means the default heading.
   std::string listed_under_;  // The heading of this command in its parent's help.
   std::list<Command> commands_;

@@ -161,12 +161,17 @@ ParsedCommandLine ParseCommandLine(Command& root, std::vector<std::string> words
       help = true;
     } else if (const auto found = FindSubcommand(*parsed.command, words.front())) {
       parsed.command = *found;
+    } else if (!help && !parsed.command->default_command().empty()) {
+      break;
     } else {
       parsed.error = found.error();
       return parsed;
     }
     words.erase(words.begin());
   }
+  if (!help && !words.empty() && !words.front().starts_with("--help") && words.front() != "-h")
+    parsed.command =
+        FindSubcommand(*parsed.command, parsed.command->default_command()).value_or(parsed.command);
   if (help) {
     parsed.request = Request::kHelp;
   } else if (parsed.command->forwarder()) {

@@ -28,6 +28,11 @@ Result<std::string> ParseRecoveryKey(std::string_view text) {
   return Fail(Code::kInvalid, "invalid recovery key: expected recovery_ and 64 hexadecimal digits");
 }
 
+std::string RecoveryKeyOfFork(std::string_view key, uint32_t tag) {
+  if (key.empty()) return "";
+  return std::string(kRecoveryKeyPrefix) + HexEncode(HmacSha256(key, fmt::format("fork {}", tag)).view());
+}
+
 uint64_t RecoveryKeyId(std::string_view key) {
   if (key.empty()) return 0;
   const std::string hash = TokenHash("id of " + std::string(key));

@@ -15,6 +15,9 @@ Result<std::string> NewRecoveryKey();
 // Returns the key in `text` without surrounding white space, or kInvalid.
 Result<std::string> ParseRecoveryKey(std::string_view text);
 
+// Returns the recovery key of the fork with this tag, given that of its family. It is empty if `key` is.
+std::string RecoveryKeyOfFork(std::string_view key, uint32_t tag);
+
 // Returns a hash that identifies the key and need not be secret. It is 0 only if `key` is empty.
 uint64_t RecoveryKeyId(std::string_view key);
 

@@ -70,7 +70,9 @@ Status ApplySweep(meta::Txn& txn, PartitionId partition, const proto::UpdateSnap
     if (!key.starts_with(meta::KindPrefix(fs, partition, meta::KeyKind::kVersion)) &&
         !key.starts_with(meta::KindPrefix(fs, partition, meta::KeyKind::kMarker)))
       return invalid;
-    txn.Del(key);
+    meta::ParsedKey parsed;
+    if (!meta::ParseKey(key, &parsed) || !parsed.snapshot || !meta::IsHeld(txn, partition, parsed.snapshot))
+      txn.Del(key);
   }
   return {};
 }
@@ -201,7 +203,7 @@ Status ReadSnapshot(const meta::Reader& applied, const meta::VersionIndex& index
     if (!range.begin().starts_with(all) || range.end() <= range.begin() || range.end() > kv::PrefixEnd(all) ||
         (!snapshot && !pinned && kind != kCatalog && kind != kMarker && kind != kRetained &&
          kind != kVersion && kind != kSuperBlock && kind != kSource && kind != kFree &&
-         kind != kDirectoryCatalog && kind != kInode && kind != kLink))
+         kind != kDirectoryCatalog && kind != kInode && kind != kLink && kind != kHold))
       return {Code::kInvalid, "the key range is not part of a snapshot of this partition"};
     if (snapshot) RETURN_IF_ERROR(CheckRetained(*snapshot, applied.fs().fs, range.begin()));
     auto* part = out->add_part();

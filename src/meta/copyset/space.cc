@@ -68,9 +68,10 @@ Status AddToBacklog(const meta::Reader& reader, PartitionId partition, Backlog* 
 
 }  // namespace
 
-Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit) {
+Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit,
+                        FsId first) {
   constexpr size_t kPartitionPrefix = meta::kKeyHeader - 1;
-  for (std::string from = meta::KindPrefix(FsId(1), PartitionId(0), {}); !from.empty();) {
+  for (std::string from = meta::KindPrefix(first, PartitionId(0), {}); !from.empty();) {
     std::string key;
     RETURN_IF_ERROR(state.Scan(from, "", [&](std::string_view k, std::string_view) {
       key = k;
@@ -81,12 +82,20 @@ Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, Pa
       from = key + '\0';
       continue;
     }
-    const FsId fs(static_cast<uint32_t>(GetBe(key.data(), 4)));
-    const PartitionId partition = meta::PartitionOfKey(key);
-    if (!visit(fs, partition)) return {};
+    if (!visit(meta::FsOfKey(key), meta::PartitionOfKey(key))) return {};
     from = kv::PrefixEnd(key.substr(0, kPartitionPrefix));
   }
   return {};
+}
+
+Result<std::vector<PartitionId>> ListPartitions(const kv::View& state, FsId fs) {
+  std::vector<PartitionId> partitions;
+  const auto add = [&](FsId owner, PartitionId partition) {
+    if (owner == fs) partitions.push_back(partition);
+    return owner == fs;
+  };
+  RETURN_IF_ERROR(ForEachPartition(state, add, fs));
+  return partitions;
 }
 
 Status SkipIdsAfterDataLoss(const kv::View& state, kv::WriteBatch* batch) {
@@ -177,12 +186,8 @@ Result<std::vector<meta::SharedObject::User>> FindFragmentedChunks(const meta::R
 
 Result<Backlog> MeasureBacklog(const meta::Reader& reader) {
   Backlog backlog;
-  Status failure;
-  RETURN_IF_ERROR(ForEachPartition(reader.view(), [&](FsId fs, PartitionId partition) {
-    if (fs == reader.fs().fs) failure = AddToBacklog(reader, partition, &backlog);
-    return failure.ok();
-  }));
-  RETURN_IF_ERROR(failure);
+  ASSIGN_OR_RETURN(const auto partitions, ListPartitions(reader.view(), reader.fs().fs));
+  for (const PartitionId partition : partitions) RETURN_IF_ERROR(AddToBacklog(reader, partition, &backlog));
   return backlog;
 }
 

@@ -31,7 +31,11 @@ inline store::ObjectName NameOf(FsId fs, const meta::ObjectRef& o) {
 
 // Visits every partition that has at least one record, in key order, until `visit` returns false. Costs one
 // seek per partition.
-Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit);
+Status ForEachPartition(const kv::View& state, const std::function<bool(FsId, PartitionId)>& visit,
+                        FsId first = FsId(1));
+
+// Returns the partitions of one file system that have at least one record, in ascending order.
+Result<std::vector<PartitionId>> ListPartitions(const kv::View& state, FsId fs);
 
 // Adds to `batch` the records that advance the inode and object id counters of every partition past any id
 // that lost log entries can have allocated. Clients may still have those inodes open, and those objects may

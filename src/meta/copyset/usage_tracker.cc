@@ -13,11 +13,9 @@ namespace curvefs::metaserver {
 namespace {
 
 Result<std::set<PartitionId>> LocalPartitions(const kv::View& state, FsId fs) {
-  std::set<PartitionId> partitions{PartitionId(0)};
-  RETURN_IF_ERROR(ForEachPartition(state, [&](FsId of, PartitionId partition) {
-    if (of == fs) partitions.insert(partition);
-    return true;
-  }));
+  ASSIGN_OR_RETURN(const auto listed, ListPartitions(state, fs));
+  std::set<PartitionId> partitions(listed.begin(), listed.end());
+  partitions.emplace(0);
   // Every copyset has a super block, whose key is in partition 0.
   const Status root = meta::CheckPartitionPresent(state, fs, PartitionId(0));
   if (!root.ok() && root.code() != Code::kWrongPartition) return Fail(root);

@@ -23,6 +23,22 @@ Result<std::string> View::FirstKey(std::string_view prefix) const {
   return first;
 }
 
+Result<bool> ScanReplaced(const View& lower, std::string_view begin, std::string_view end,
+                          const Replacements& replacements, const View::Visitor& visit) {
+  auto next = replacements.begin();
+  bool more = true;
+  const auto visit_below = [&](std::string_view key) {
+    for (; more && next != replacements.end() && next->first < key; ++next)
+      more = !next->second || visit(next->first, *next->second);
+    return more;
+  };
+  RETURN_IF_ERROR(lower.Scan(begin, end, [&](std::string_view key, std::string_view value) {
+    if (visit_below(key) && (next == replacements.end() || next->first != key)) more = visit(key, value);
+    return more;
+  }));
+  return visit_below(end);
+}
+
 std::string PrefixEnd(std::string_view prefix) {
   std::string end(prefix);
   while (!end.empty()) {

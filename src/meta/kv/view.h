@@ -6,6 +6,8 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
 #include "common/base/status.h"
 
@@ -32,6 +34,13 @@ class View {
   // Returns the first key that starts with `prefix`, or "" if there is none.
   Result<std::string> FirstKey(std::string_view prefix) const;
 };
+
+// Pairs that replace those of a view, in ascending order of their keys. nullopt hides a key.
+using Replacements = std::vector<std::pair<std::string, std::optional<std::string>>>;
+// Like lower.Scan, with `replacements` applied. Those from `end` on are ignored. Returns false if `visit`
+// has.
+Result<bool> ScanReplaced(const View& lower, std::string_view begin, std::string_view end,
+                          const Replacements& replacements, const View::Visitor& visit);
 
 // Returns the smallest key that is greater than every key starting with `prefix`, or "" if there is none.
 std::string PrefixEnd(std::string_view prefix);

@@ -131,6 +131,13 @@ std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id) {
   return WithNumber(KindPrefix(fs, partition, KeyKind::kMarker), id.value, 4);
 }
 
+std::string HoldPrefix(FsId fs, PartitionId partition, SnapshotId id) {
+  return WithNumber(KindPrefix(fs, partition, KeyKind::kHold), id.value, 4);
+}
+std::string HoldKey(FsId fs, PartitionId partition, SnapshotId id, FsId fork) {
+  return WithNumber(HoldPrefix(fs, partition, id), fork.value, 4);
+}
+
 std::string PinKey(FsId fs, PartitionId partition, ObjectId id) {
   return WithNumber(KindPrefix(fs, partition, KeyKind::kPin), id.value, 8);
 }
@@ -149,6 +156,10 @@ std::string VersionKey(std::string_view key, SnapshotId id) {
 
 std::string SourceKey(FsId fs, uint64_t source) {
   return WithNumber(KindPrefix(fs, PartitionId(0), KeyKind::kSource), source, 8);
+}
+
+FsId FsOfKey(std::string_view key) {
+  return FsId(static_cast<uint32_t>(GetBe(key.data(), 4)));
 }
 
 PartitionId PartitionOfKey(std::string_view key) {
@@ -224,7 +235,9 @@ bool ParseKey(std::string_view key, ParsedKey* out) {
       out->source = r.Be(8);
       break;
     case KeyKind::kMarker:
+    case KeyKind::kHold:
       out->snapshot = SnapshotId(static_cast<uint32_t>(r.Be(4)));
+      if (out->kind == KeyKind::kHold) out->delegated_fs = FsId(static_cast<uint32_t>(r.Be(4)));
       break;
     case KeyKind::kCatalog:
     case KeyKind::kVolume:

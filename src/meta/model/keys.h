@@ -37,6 +37,7 @@
 //   'v' version      the record's key starting at its kind, a zero byte, snapshot id (4)
 //   'p' pin          object id (8)           The number of versions that refer to the object.
 //   'd' retained     object id (8)           Like 'F', but the object is pinned.
+//   'h' hold         snapshot id (4), file system id (4)                  See meta/model/forks.h.
 //
 // Records of the copyset itself use file system 0 and partition 0:
 //
@@ -93,6 +94,7 @@ enum class KeyKind : char {
   kVersion = 'v',
   kPin = 'p',
   kRetained = 'd',
+  kHold = 'h',
   kSource = 'i',
 };
 
@@ -167,13 +169,17 @@ inline std::string DirectoryCatalogKey(FsId fs, InodeId dir) {
   return InodePrefix(fs, KeyKind::kDirectoryCatalog, dir);
 }
 std::string MarkerKey(FsId fs, PartitionId partition, SnapshotId id);
+std::string HoldPrefix(FsId fs, PartitionId partition, SnapshotId id);
+std::string HoldKey(FsId fs, PartitionId partition, SnapshotId id, FsId fork);
 std::string PinKey(FsId fs, PartitionId partition, ObjectId object_id);
 std::string RetainedKey(FsId fs, PartitionId partition, ObjectId object_id);
 // Versions sort like their keys, because names contain no zero bytes. Both require key.size() >= kKeyHeader.
 std::string VersionPrefix(std::string_view key);
 std::string VersionKey(std::string_view key, SnapshotId id);
 
-PartitionId PartitionOfKey(std::string_view key);  // Requires key.size() >= kKeyHeader.
+// These require a key with at least the file system and the partition.
+FsId FsOfKey(std::string_view key);
+PartitionId PartitionOfKey(std::string_view key);
 
 // The fields of a key. The comments list the kinds that have each field; for the others it is zero.
 struct ParsedKey {
@@ -188,9 +194,9 @@ struct ParsedKey {
   uint32_t chunk_index = 0;   // C
   uint64_t sequence = 0;      // C Y
   ObjectId object_id;         // F R U G H p d
-  SnapshotId snapshot;        // s
+  SnapshotId snapshot;        // s h
   uint64_t session = 0;       // E Y W A
-  FsId delegated_fs;          // W A Z. For A, `partition` is the account's.
+  FsId delegated_fs;          // W A Z h. For A, `partition` is the account's.
   TransactionId transaction;  // T V
   uint64_t source = 0;        // i
   uint64_t space_owner = 0;   // B

@@ -188,6 +188,7 @@ constexpr auto kPartitionFields = [](auto& io, auto& p) {
   io.Varint(4, p.bytes);
   io.Varint(5, p.sweep_from);
   io.Varint(6, p.volume_bytes);
+  io.Varint(7, p.fork_bytes);
 };
 
 std::string EncodePartition(const PartitionRecord& p) {
@@ -214,6 +215,10 @@ constexpr auto kSuperBlockFields = [](auto& io, auto& s) {
   io.Varint(12, s.encrypted);
   io.Varint(13, s.store_generation);
   io.Varint(14, s.original_fs.value);
+  io.Varint(15, s.base.fs.value);
+  io.Varint(16, s.base.snapshot.value);
+  io.Varint(17, s.base.family.value);
+  io.Varint(18, s.base.number);
 };
 
 std::string EncodeSuperBlock(const SuperBlock& s) {

@@ -142,9 +142,18 @@ struct PartitionRecord {
   uint64_t bytes = 0;         // The sum of Inode::bytes.
   uint64_t sweep_from = 0;    // Objects with this id or higher may have been leaked by a crash. 0: none.
   uint64_t volume_bytes = 0;  // The volume space of the objects that records refer to.
+  uint64_t fork_bytes = 0;    // In a fork: the size of its own objects that records refer to.
 };
 std::string EncodePartition(const PartitionRecord& record);
 Result<PartitionRecord> DecodePartition(std::string_view value);
+
+// What a fork lies over. All fields are 0 in other file systems. See meta/model/forks.h.
+struct ForkBase {
+  FsId fs;
+  SnapshotId snapshot;
+  FsId family;          // The ancestor that is not a fork, and that owns the data store.
+  uint32_t number = 0;  // See common/base/fork_objects.h.
+};
 
 struct SuperBlock {
   FsId fs;
@@ -159,7 +168,8 @@ struct SuperBlock {
   uint64_t capacity_inodes = 0;   // 0: no limit.
   bool encrypted = false;         // See FsContext::encrypted.
   uint64_t store_generation = 0;  // In a cluster: proves ownership of the data store.
-  FsId original_fs;               // After a restore: the id that the file system had when it was created.
+  FsId original_fs;               // After a restore, and in a fork: see object_fs.
+  ForkBase base{};
 
   // The file system id in the names of the objects.
   FsId object_fs() const { return original_fs ? original_fs : fs; }

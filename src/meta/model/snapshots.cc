@@ -21,10 +21,6 @@ bool HasVersions(KeyKind kind) {
   return kind != KeyKind::kPartition && std::ranges::find(kSnapshotKinds, kind) != std::end(kSnapshotKinds);
 }
 
-FsId FsOfKey(std::string_view key) {
-  return FsId(static_cast<uint32_t>(GetBe(key.data(), 4)));
-}
-
 Result<std::string> CollectTransactions(const Reader& reader, PartitionId partition) {
   kv::WriteBatch records;
   const FsId fs = reader.fs().fs;
@@ -186,6 +182,13 @@ bool SnapshotMarker::Covers(std::string_view key) const {
          GetBe(key.data() + kKeyHeader, kInodePrefix - kKeyHeader) < first_later_inode();
 }
 
+std::string SnapshotMarker::EndOfCovered(std::string_view key) const {
+  std::string end(key.substr(0, kKeyHeader));
+  if (!BelongsToInode(KindOfKey(key)) || first_later_inode() > kInodeCounterMask) return kv::PrefixEnd(end);
+  PutBe(&end, first_later_inode(), kInodePrefix - kKeyHeader);
+  return end;
+}
+
 constexpr auto kMarkerFields = [](auto& io, auto& marker, auto& counters) {
   io.Bytes(1, counters);
   io.Bytes(2, marker.secret);
@@ -288,6 +291,10 @@ Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition
 
 // ---- Creating and deleting
 
+bool IsHeld(const Reader& reader, PartitionId partition, SnapshotId id) {
+  return reader.view().FirstKey(HoldPrefix(reader.fs().fs, partition, id)) != "";
+}
+
 Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
                  bool with_transactions, bool is_cut) {
   if (!id) return Code::kInvalid;
@@ -311,7 +318,9 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& 
   constexpr size_t kMaxDeletionsPerStep = 2'000;
   if (cursor.empty()) {
     ASSIGN_OR_RETURN(auto deleted, ListMarkers(txn.view(), txn.fs().fs, partition, versions));
-    std::erase_if(deleted, [&](const auto& m) { return m.id > last || m.is_cut || keep.contains(m.id); });
+    std::erase_if(deleted, [&](const auto& m) {
+      return m.id > last || m.is_cut || keep.contains(m.id) || IsHeld(txn, partition, m.id);
+    });
     for (const SnapshotMarker& marker : deleted) txn.Del(MarkerKey(txn.fs().fs, partition, marker.id));
     if (!deleted.empty()) return "-";  // Pending batches may still add versions for these markers.
   }
@@ -346,14 +355,55 @@ Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& 
 
 // ---- SnapshotView
 
+Result<std::string> ReadVersions(const kv::View& state, std::string_view begin, std::string_view end,
+                                 SnapshotId id, size_t limit, kv::Replacements* found) {
+  // If `end` is a key followed by a zero byte, the versions of that key sort after its prefix.
+  const std::string versions_end =
+      end.back() == '\0' ? kv::PrefixEnd(VersionPrefix(end) + "\xff\xff\xff\xff") : VersionPrefix(end);
+  std::string until(end), previous;
+  size_t scanned = 0, bytes = 0;
+  RETURN_IF_ERROR(
+      state.Scan(VersionPrefix(begin), versions_end, [&](std::string_view key, std::string_view value) {
+        auto version = DecodeVersion(key, value);
+        if (!version || version->key < begin) return true;
+        if (version->key >= end) return false;
+        if (version->key != previous && (scanned >= limit || bytes > kMaxWindowBytes)) {
+          until = std::move(version->key);
+          return false;
+        }
+        ++scanned;
+        previous = std::move(version->key);
+        if (version->snapshot < id || (!found->empty() && found->back().first == previous)) return true;
+        bytes += value.size();
+        found->emplace_back(previous, version->value);
+        return true;
+      }));
+  return until;
+}
+
+Result<std::optional<std::string>> FindVersion(const kv::View& state, std::string_view key, SnapshotId id) {
+  std::optional<std::string> found;
+  RETURN_IF_ERROR(
+      state.Scan(VersionKey(key, id), VersionsEnd(key), [&](std::string_view, std::string_view value) {
+        found = value;
+        return false;
+      }));
+  return found;
+}
+
 Status SnapshotView::Get(std::string_view key, std::string* value) const {
-  bool found = false;
-  RETURN_IF_ERROR(Scan(key, std::string(key) + '\0', [&](std::string_view, std::string_view v) {
-    found = true;
-    *value = v;
-    return false;
-  }));
-  return found ? Status() : Status(Code::kNotFound);
+  if (key.size() < kKeyHeader) return Code::kInvalid;
+  if (PartitionOfKey(key) != partition_) return Code::kWrongPartition;
+  if (KindOfKey(key) == KeyKind::kPartition && key.size() == kKeyHeader) {
+    *value = EncodePartition(marker_.counters);
+    return {};
+  }
+  if (!HasVersions(KindOfKey(key)) || !marker_.Covers(key)) return Code::kNotFound;
+  ASSIGN_OR_RETURN(const auto version, FindVersion(state_, key, marker_.id));
+  if (!version || version->empty()) return state_.Get(key, value);
+  if (version->starts_with(kAbsentVersion)) return Code::kNotFound;
+  value->assign(*version, 1);
+  return {};
 }
 
 // Merges the live records with the versions, in windows that grow while the caller wants more.
@@ -364,60 +414,14 @@ Status SnapshotView::Scan(std::string_view begin, std::string_view wanted_end, c
   if (kind == KeyKind::kPartition && begin.size() == kKeyHeader)
     visit(begin, EncodePartition(marker_.counters));
   if (!HasVersions(kind)) return {};
-  std::string end(begin.substr(0, kKeyHeader));
-  if (BelongsToInode(kind) && marker_.first_later_inode() <= kInodeCounterMask) {
-    PutBe(&end, marker_.first_later_inode(), kInodePrefix - kKeyHeader);
-  } else {
-    end = kv::PrefixEnd(end);
-  }
+  std::string end = marker_.EndOfCovered(begin);
   if (!wanted_end.empty() && wanted_end < end) end = wanted_end;
-
-  constexpr size_t kMaxWindowPairs = 512, kMaxWindowBytes = 1 << 20;
-  size_t window = 16;
+  size_t window = kMinWindowPairs;
   for (std::string from(begin); from < end; window = std::min(2 * window, kMaxWindowPairs)) {
-    std::string until = end;
-    std::map<std::string, std::optional<std::string>> saved;
-    std::vector<std::pair<std::string, std::string>> live;
-    size_t bytes = 0;
-    RETURN_IF_ERROR(state_.Scan(from, until, [&](std::string_view key, std::string_view value) {
-      if (live.size() == window || bytes > kMaxWindowBytes) {
-        until = key;
-        return false;
-      }
-      bytes += live.emplace_back(key, value).second.size();
-      return true;
-    }));
-    bytes = 0;
-    // If `until` is a key followed by a zero byte, the versions of that key sort after its prefix.
-    const std::string versions_end = until.back() == '\0'
-                                         ? kv::PrefixEnd(VersionPrefix(until) + "\xff\xff\xff\xff")
-                                         : VersionPrefix(until);
-    RETURN_IF_ERROR(
-        state_.Scan(VersionPrefix(from), versions_end, [&](std::string_view key, std::string_view value) {
-          auto version = DecodeVersion(key, value);
-          if (version && version->key >= until) return false;
-          if (!version || version->key < from || version->snapshot < marker_.id ||
-              saved.contains(version->key))
-            return true;
-          if (saved.size() == window || bytes > kMaxWindowBytes) {
-            until = version->key;
-            return false;
-          }
-          bytes += value.size();
-          saved.emplace(std::move(version->key), version->value);
-          return true;
-        }));
-    auto old = saved.begin();
-    for (auto now = live.begin(); old != saved.end() || (now != live.end() && now->first < until);) {
-      if (old != saved.end() && (now == live.end() || old->first <= now->first)) {
-        if (now != live.end() && now->first == old->first) ++now;
-        if (old->second && !visit(old->first, *old->second)) return {};
-        ++old;
-      } else {
-        if (!visit(now->first, now->second)) return {};
-        ++now;
-      }
-    }
+    kv::Replacements saved;
+    ASSIGN_OR_RETURN(std::string until, ReadVersions(state_, from, end, marker_.id, window, &saved));
+    ASSIGN_OR_RETURN(const bool more, kv::ScanReplaced(state_, from, until, saved, visit));
+    if (!more) break;
     from = std::move(until);
   }
   return {};
@@ -460,12 +464,13 @@ Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std
   bool markers_change = false;
   const auto prepare = [&](bool set, std::string_view key, std::string_view value) -> Status {
     const KeyKind kind = KindOfKey(key);
-    markers_change |= kind == KeyKind::kMarker;
+    markers_change |= kind == KeyKind::kMarker || kind == KeyKind::kHold;
+    has_seen_cut_ |= kind == KeyKind::kHold;
     if (kind == KeyKind::kMarker && set) {
       has_seen_cut_ |= DecodeMarker(SnapshotId(), value).value_or(SnapshotMarker()).is_cut;
       return IndexMarker(state, key);
     }
-    if (kind == KeyKind::kDirectoryCatalog) index_.NoteCatalogChange(FsOfKey(key));
+    if (kind == KeyKind::kDirectoryCatalog || kind == KeyKind::kHold) index_.NoteCatalogChange(FsOfKey(key));
     if (kind == KeyKind::kVersion && !set) return writer.NotePruned(key);
     // A sweep makes an inode absent only in cuts that no longer contain it, so that is not a change.
     if (kind == KeyKind::kVersion && value != kAbsentVersion) index_.Forget(key);
@@ -486,7 +491,9 @@ Result<VersionKeeper::Changes> VersionKeeper::Prepare(const kv::View& state, std
       });
   if (markers_change) newest_.clear();
   RETURN_IF_ERROR(failure);
-  return writer.Finish();
+  ASSIGN_OR_RETURN(Changes changes, writer.Finish());
+  changes.changes_markers = markers_change;
+  return changes;
 }
 
 }  // namespace curvefs::meta

@@ -45,6 +45,8 @@ struct SnapshotMarker {
   uint64_t first_later_inode() const { return std::max(counters.next_inode, kRootInode.value + 1); }
   // Returns false for the records of an inode that was created after the snapshot. They need no versions.
   bool Covers(std::string_view key) const;
+  // Returns the end of the covered keys that have the partition and the kind of `key`.
+  std::string EndOfCovered(std::string_view key) const;
 };
 std::string EncodeMarker(const SnapshotMarker& marker);
 Result<SnapshotMarker> DecodeMarker(SnapshotId id, std::string_view value);
@@ -74,6 +76,15 @@ std::optional<ChunkRecord> ExtentInRecord(std::string_view key, std::string_view
 // Returns the end of the versions of `key`.
 std::string VersionsEnd(std::string_view key);
 
+// Returns the encoded version of `key` that the snapshot `id` reads, if it has one.
+Result<std::optional<std::string>> FindVersion(const kv::View& state, std::string_view key, SnapshotId id);
+// Bounds on what a merging scan copies at a time.
+inline constexpr size_t kMinWindowPairs = 16, kMaxWindowPairs = 512, kMaxWindowBytes = 1 << 20;
+// Like FindVersion, for the keys in [begin, end), which are of one kind. Stops after about `limit` versions.
+// Returns the key up to which `found` is complete.
+Result<std::string> ReadVersions(const kv::View& state, std::string_view begin, std::string_view end,
+                                 SnapshotId id, size_t limit, kv::Replacements* found);
+
 // The value of a pin record: the number of versions that refer to the object.
 std::string EncodePinCount(uint64_t count);
 uint64_t DecodePinCount(std::string_view value);  // Returns 0 if it is malformed.
@@ -82,13 +93,16 @@ uint64_t DecodePinCount(std::string_view value);  // Returns 0 if it is malforme
 // it.
 Result<uint64_t> RetainedVolumeBytes(const Reader& reader, PartitionId partition);
 
+// Returns whether a fork needs the marker, or that cannot be determined. See forks.h.
+bool IsHeld(const Reader& reader, PartitionId partition, SnapshotId id);
+
 // Starts a snapshot in the partition, or does nothing if it exists. Returns kStale if a later one has
 // existed, or if the unfinished transactions that it should record are too large.
 Status AddMarker(Txn& txn, PartitionId partition, SnapshotId id, const std::string& secret,
                  bool with_transactions = false, bool is_cut = false);
 
-// Performs one bounded step of deleting the snapshots in `versions` up to `last` that are neither cuts nor in
-// `keep`, and the unused versions of the records that have one in `versions`. Returns the `cursor` for the
+// Performs one bounded step of deleting the snapshots in `versions` up to `last` that are not cuts, held or
+// in `keep`, and the unused versions of the records that have one in `versions`. Returns the `cursor` for the
 // next step, or nullopt after the last step. The first cursor is empty. A step must be applied before the
 // next is evaluated.
 Result<std::optional<std::string>> PruneSnapshots(Txn& txn, const VersionIndex& index, PartitionId partition,
@@ -121,6 +135,7 @@ class VersionKeeper {
     kv::WriteBatch records;           // To be applied atomically with the batch, and after its records.
     std::set<ObjectId> retained;      // Objects that the batch frees, but that must not be deleted.
     std::vector<ObjectRef> released;  // Retained objects that may now be deleted.
+    bool changes_markers = false;     // The batch adds or removes a marker or a hold.
   };
   // Call it for every batch, before the batch is applied to `state`.
   Result<Changes> Prepare(const kv::View& state, std::string_view batch);
@@ -130,7 +145,7 @@ class VersionKeeper {
     index_.Clear();
   }
   const VersionIndex& index() const { return index_; }
-  bool has_seen_cut() const { return has_seen_cut_; }  // Whether a batch has added a cut.
+  bool has_seen_cut() const { return has_seen_cut_; }  // Whether a batch has added a cut or a hold.
 
  private:
   // Returns the newest marker of the key's partition, or null if it has none.

@@ -15,12 +15,6 @@ constexpr int kEpochShift = 40;          // In a generation.
 constexpr int kObjectIdEpochShift = 44;  // In an object id.
 constexpr uint64_t kEpochs = 4096;       // Keeps object ids below 2^56.
 
-Result<SuperBlock> ReadSuperBlock(const Txn& txn) {
-  std::string value;
-  RETURN_IF_ERROR(txn.view().Get(SuperBlockKey(txn.fs().fs), &value));
-  return DecodeSuperBlock(value);
-}
-
 }  // namespace
 
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation) {
@@ -47,7 +41,8 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
 }
 
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
-  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
+  const FsContext owner{.fs = txn.fs().base.family ? txn.fs().base.family : txn.fs().fs};
+  ASSIGN_OR_RETURN(SuperBlock super, Reader(txn.view(), owner).GetSuperBlock());
   if (step == 0 || super.store_generation < store_generation) return super.store_generation;
   super.store_generation += std::min(step, kMaxGenerationStep);
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
@@ -55,7 +50,9 @@ Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uin
 }
 
 Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
-  ASSIGN_OR_RETURN(SuperBlock super, ReadSuperBlock(txn));
+  ASSIGN_OR_RETURN(SuperBlock super, txn.GetSuperBlock());
+  if (super.base.fs)
+    return Fail(Code::kInvalid, "a fork uses the data store of its origin; run the command for the origin");
   RETURN_IF_ERROR(CheckPartitionPresent(txn.view(), super.fs, PartitionId(0)));
   ASSIGN_OR_RETURN(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
   RETURN_IF_ERROR(SkipObjectIdsToEpoch(txn, super.store_generation));

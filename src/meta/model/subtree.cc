@@ -31,7 +31,8 @@ Result<bool> FalseIfMissing(const Status& s) {
 
 Result<Subtree> Subtree::At(const Reader& reader, std::string_view path, RemoteTree* remote) {
   Subtree tree(reader, remote);
-  InodeId at = kRootInode;
+  InodeId at = reader.fs().root;
+  if (at != kRootInode) tree.path_.push_back({kRootInode, ""});
   for (size_t begin = 1; at && begin < path.size();) {
     const std::string_view name = path.substr(begin, path.find('/', begin) - begin);
     begin += name.size() + 1;
@@ -96,8 +97,7 @@ Result<bool> Subtree::HasLinkInside(InodeId file) const {
     RETURN_IF_ERROR(reader_.view().Scan(
         from, end, [&](std::string_view key, std::string_view) { return !ParseKey(key, &link); }));
     if (!link.parent) return false;
-    ASSIGN_OR_RETURN(const Inode dir, GetAncestor(link.parent));
-    if (auto inside = IsInside(dir.id); !inside || *inside) return inside;
+    if (auto inside = IsInside(link.parent); !inside || *inside) return inside;
     from = kv::PrefixEnd(LinkKey(reader_.fs().fs, file, link.parent, ""));
   }
 }

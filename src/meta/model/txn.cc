@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "common/base/bytes.h"
+#include "common/base/fork_objects.h"
 #include "meta/model/extents.h"
 #include "meta/model/owner_subject.h"
 
@@ -31,6 +32,12 @@ Result<Dentry> Reader::GetDentry(InodeId parent, std::string_view name) const {
 Result<PartitionRecord> Reader::GetPartition(PartitionId partition) const {
   ASSIGN_OR_RETURN(const auto value, view_.FindValue(PartitionKey(fs_.fs, partition)));
   return value ? DecodePartition(*value) : PartitionRecord{};
+}
+
+Result<SuperBlock> Reader::GetSuperBlock() const {
+  std::string value;
+  RETURN_IF_ERROR(view_.Get(SuperBlockKey(fs_.fs), &value));
+  return DecodeSuperBlock(value);
 }
 
 Result<bool> Reader::IsOrphan(InodeId id) const {
@@ -242,6 +249,9 @@ Result<InodeId> Txn::NewInode(PartitionId partition) {
 Result<ObjectId> Txn::AllocateObjectIds(PartitionId partition, uint32_t n) {
   ASSIGN_OR_RETURN(PartitionRecord * p, Counters(partition));
   uint64_t first = std::max<uint64_t>(p->next_object_id, 1);
+  if (fs().base.number != 0 && (ForkNumberOf(ObjectId(first)) != fs().base.number ||
+                                ForkNumberOf(ObjectId(first + n)) != fs().base.number))
+    return Fail(Code::kNoSpace, "the fork has run out of object ids");
   p->next_object_id = first + n;
   return ObjectId(first);
 }
@@ -262,12 +272,13 @@ void Txn::CountBytes(Inode* inode, int64_t delta) {
   add(&(*counters)->bytes);
 }
 
-void Txn::CountVolumeBytes(const ChunkRecord& record, bool added) {
-  if (record.location.empty()) return;
+void Txn::CountObject(const ChunkRecord& record, bool added) {
+  const bool of_fork = fs().base.number != 0 && ForkNumberOf(record.object_id) == fs().base.number;
+  if (record.location.empty() && !of_fork) return;
   const auto counters = Counters(PartitionOf(record.object_inode));
   if (!counters) return;
-  uint64_t& total = (*counters)->volume_bytes;
-  const uint64_t bytes = TotalLength(record.location.extents);
+  uint64_t& total = of_fork ? (*counters)->fork_bytes : (*counters)->volume_bytes;
+  const uint64_t bytes = of_fork ? record.object_size : TotalLength(record.location.extents);
   total = added ? total + bytes : total - std::min(total, bytes);
 }
 
@@ -323,7 +334,7 @@ Result<bool> Txn::Revive(PartitionId partition, const ChunkRecord& record) {
   }
   if (!unreferenced) return false;
   for (const std::string& key : keys) Del(key);
-  if (!record.loan) CountVolumeBytes(record, /*added=*/true);
+  if (!record.loan) CountObject(record, /*added=*/true);
   return true;
 }
 
@@ -349,7 +360,7 @@ Status Txn::ChangeRefs(PartitionId partition, const ChunkRecord& record, int64_t
     return {};
   }
   if (shared) Del(SharedKey(fs().fs, partition, record.object_id));
-  CountVolumeBytes(record, /*added=*/false);
+  CountObject(record, /*added=*/false);
   PutFreed({record.object_id, record.block, record.compaction, record.object_inode, record.location});
   return {};
 }
@@ -369,7 +380,7 @@ void Txn::AddNewObject(const ChunkRecord& record, uint64_t uses, uint64_t bytes,
   }
   if (shared || uses > 1)
     Set(RefsKey(fs().fs, partition, record.object_id), EncodeRefs({uses, shared ? bytes : 0}));
-  CountVolumeBytes(record, /*added=*/true);
+  CountObject(record, /*added=*/true);
   new_objects_.push_back(
       {record.object_id, record.block, record.compaction, record.object_inode, record.location});
 }

@@ -37,6 +37,8 @@ struct FsContext {
   uint64_t chunk_size = kChunkSize;
   bool track_usage = false;  // Transactions record their effect on directory usage.
   bool encrypted = false;    // File data is stored only in encrypted objects, so inline records are rejected.
+  InodeId root = kRootInode;  // In a fork of a directory, that directory.
+  ForkBase base{};
   uint64_t max_file_size() const { return MaxFileSize(chunk_size); }
 };
 
@@ -49,6 +51,7 @@ class Reader {
   Result<Inode> GetDirectory(InodeId id) const;                           // kNotFound, kNotDirectory
   Result<Dentry> GetDentry(InodeId parent, std::string_view name) const;  // kNotFound
   Result<PartitionRecord> GetPartition(PartitionId partition) const;  // All zeros if there is no record yet.
+  Result<SuperBlock> GetSuperBlock() const;                           // kNotFound
   Result<bool> IsOrphan(InodeId id) const;
   Result<bool> HasEntries(InodeId dir) const;
   // Visits the chunk records under the keys [begin, end) that overlap [from, to), in key order, until `visit`
@@ -199,7 +202,7 @@ class Txn : public Reader {
   // Returns the partition's counters for modification. The pointer is valid until the next call.
   Result<PartitionRecord*> Counters(PartitionId partition);
   void CountBytes(Inode* inode, int64_t delta);
-  void CountVolumeBytes(const ChunkRecord& record, bool added);
+  void CountObject(const ChunkRecord& record, bool added);
   Status RemoveLinkRecord(InodeId parent, std::string_view name, Inode* child);
   UsageChange& TrackUsageOf(InodeId id, const UsageShare& before) const;
   Result<ObjectRefs> Refs(PartitionId partition, const ChunkRecord& record, bool* stored) const;

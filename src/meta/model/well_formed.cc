@@ -43,6 +43,7 @@ bool IsWellFormed(const ParsedKey& key, std::string_view value) {
     case KeyKind::kDirectoryCatalog:
     case KeyKind::kVersion:
     case KeyKind::kPin:
+    case KeyKind::kHold:
       return !value.empty();
     case KeyKind::kMarker:
       return DecodeMarker(key.snapshot, value).has_value();

@@ -106,6 +106,7 @@ enum class MetaCall : uint16_t {
   kTakeCut,
   kUpdateDirectoryCatalog,
   kRemoveEntries,
+  kAuthorizeFork,
 };
 
 // Added to a MetaCall that one metaserver sends to another. Such a call needs a server's certificate instead

@@ -43,4 +43,7 @@ inline constexpr size_t kMaxSnapshotName = 128;  // In bytes.
 inline constexpr int kMaxDirectorySnapshots = 250, kMaxScheduledDirectorySnapshots = 200;
 inline constexpr char kClonePrefix[] = ".curvefs-clone-";  // Starts the name of an incomplete clone.
 
+// The number of generations of forks, the forks in one family, and those that one restricted token may have.
+inline constexpr size_t kMaxForkDepth = 8, kMaxForksPerFamily = 10'000, kMaxForksPerTenant = 100;
+
 }  // namespace curvefs::proto

@@ -11,7 +11,7 @@ namespace curvefs::mds {
 inline constexpr auto kClientMethods = std::to_array<std::string_view>(
     {// These modify the state, and check the token or secret in the request.
      "MountFs", "UmountFs", "RefreshSession", "SetWritebackCaches", "AllocateS3Chunk", "JoinCacheGroup",
-     "GetBackupSettings", "Enroll",
+     "GetBackupSettings", "Enroll", "CreateFork", "DeleteFork",
      // These need no token, so their replies must contain no secrets and no file names.
      "GetFsInfo", "ListFsInfo", "ListTopology", "ListPartition", "ListMetaservers", "ListCopyset",
      "GetOperators", "GetMdsReport", "ListMountReports"});

@@ -119,7 +119,8 @@ void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
   if (metaservers_ != nullptr) {
     provisioner_ = std::make_unique<CopysetProvisioner>(
         loop_, *state_, *metaservers_, static_cast<uint64_t>(epoch()), mutate,
-        [this] { return heartbeat_handler_->CheckReports().ok(); });
+        [this] { return heartbeat_handler_->CheckReports().ok(); },
+        [this] { heartbeat_handler_->RequestAllHeartbeats(); });
   }
 }
 

@@ -78,6 +78,11 @@ class Mds {
   // Runs `operation` on the heartbeat handler. As for Read, `done` waits until the state is durable.
   void Dispatch(const std::function<Status(HeartbeatHandler&)>& operation, Done done);
 
+  // Starts to create the planned partitions without waiting for the next periodic scan.
+  void ProvisionNow() {
+    if (provisioner_) provisioner_->Scan();
+  }
+
   // See RestoreMdsStateRequest. Fails like PlanStateRestore.
   void RestoreState(const proto::RestoreMdsStateRequest& request, Done done);
 

@@ -104,6 +104,10 @@ Status SendS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user,
 
 Result<CreatedToken> CreateToken(Cluster& cluster, const std::string& fs_name,
                                  const CreateTokenOptions& options) {
+  if (options.trust_client && options.subdir.empty()) {
+    ASSIGN_OR_RETURN(const proto::FsInfo fs, fs::FindFs(cluster.mds(), fs_name));
+    if (!fs.has_fork()) return Fail(Code::kInvalid, "--trust-client requires --subdir");
+  }
   // The servers compare the expiry with their own clocks.
   ASSIGN_OR_RETURN(const auto mds, cluster.mds().Call<proto::GetMdsReportResponse>(
                                        "MonitorService/GetMdsReport", proto::GetMdsReportRequest()));

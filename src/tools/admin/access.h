@@ -12,6 +12,8 @@
 
 namespace curvefs::admin {
 
+inline constexpr char kRestoreTokenComment[] = "created by a restore";
+
 struct CreateTokenOptions {
   bool read_only = false;
   std::optional<std::chrono::seconds> lifetime;  // At least one second. Unset means that it never expires.
@@ -51,9 +53,9 @@ Status SetS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user,
                  const std::optional<std::string>& s3_ca);
 Status RemoveS3Keys(Cluster& cluster, const std::string& fs_name, S3KeysUser user);
 
-// Returns whether the backups of `fs` need a recovery key.
+// Returns whether the backups of `fs` need a recovery key of their own. A fork uses that of its family.
 inline bool UsesRecoveryKey(const proto::FsInfo& fs) {
-  return fs.require_token() && (!fs.has_volume() || fs.has_replica());
+  return fs.require_token() && !fs.has_fork() && (!fs.has_volume() || fs.has_replica());
 }
 
 // See UpdateRecoveryKeyRequest.

@@ -9,6 +9,7 @@
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/cluster_generation.h"
 #include "client/assembly/fs_info.h"
+#include "client/features/snapshots/forks.h"
 #include "client/features/volumes/cluster_space.h"
 #include "client/meta/cluster_meta.h"
 #include "client/meta/mds/mds_routes.h"
@@ -196,7 +197,8 @@ Result<proto::FsInfo> CreateOrResume(Cluster& cluster, const std::string& name,
 
 // The MDS only records the limits. The copyset that holds the root directory enforces them.
 Status SendLimitsToRoot(Cluster& cluster, const proto::FsInfo& fs) {
-  ASSIGN_OR_RETURN(const client::CopysetRoute root, client::FindRoot(cluster.mds(), fs.fs_id()));
+  ASSIGN_OR_RETURN(const client::CopysetRoute root,
+                   client::FindRoot(cluster.mds(), fs.fs_id(), InodeId(fs.root_inode_id())));
   proto::SetLimitsRequest request;
   request.mutable_header()->set_copyset_id(root.copyset);
   request.mutable_header()->set_fs_id(fs.fs_id());
@@ -332,8 +334,9 @@ Result<fs::OpenedObjects> OpenStoreToDelete(Cluster& cluster, const DeleteFsOpti
                                                           .cluster = cluster.options().name,
                                                           .tls = cluster.options().tls}));
   }
-  ASSIGN_OR_RETURN(fs::OpenedObjects opened, fs::OpenDataStore(Disk::Posix(), *fs, {.s3_ca = options.s3_ca},
-                                                               /*read_only=*/false, metadata));
+  ASSIGN_OR_RETURN(fs::OpenedObjects opened,
+                   fs::OpenDataStore(Disk::Posix(), *fs, {.s3_ca = options.s3_ca, .with_forks = true},
+                                     /*read_only=*/false, metadata));
   if (!opened.writable.ok()) {
     return Fail(Code::kNotOwner,
                 fmt::format("{}. To delete only the metadata, leave out --data", opened.writable.message()));
@@ -510,6 +513,11 @@ Result<proto::FsInfo> FindFsToDelete(Cluster& cluster, const std::string& name) 
 }
 
 Result<DeleteFsReport> DeleteFs(Cluster& cluster, proto::FsInfo fs, const DeleteFsOptions& options) {
+  if (fs.has_fork()) {
+    ASSIGN_OR_RETURN(const std::string token, cluster.AccessToken());
+    RETURN_IF_ERROR(client::DeleteFork(cluster.mds(), fs.fs_name(), token));
+    return DeleteFsReport();
+  }
   // Open the store before the irreversible step, so that an unreachable store fails the command harmlessly.
   fs::OpenedObjects opened;
   if (options.delete_data) {

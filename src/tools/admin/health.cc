@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "client/assembly/fs_info.h"
 #include "common/base/disk_fullness.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
@@ -531,8 +532,9 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
                    "check that machine; if the mount has died, mount again with the same --cache-dir");
       return;
     }
-    if (!entry.has_report()) in_use.emplace(fs.fs_id(), mount.host(), "");
-    for (const std::string& dir : entry.report().cache_dir()) in_use.emplace(fs.fs_id(), mount.host(), dir);
+    if (!entry.has_report()) in_use.emplace(fs::FamilyIdOf(fs), mount.host(), "");
+    for (const std::string& dir : entry.report().cache_dir())
+      in_use.emplace(fs::FamilyIdOf(fs), mount.host(), dir);
     const uint64_t bytes = entry.report().pending_upload_bytes();
     pending_bytes += bytes;
     if (bytes > kMaxPendingUploadBytes || (bytes > 0 && !entry.report().store_error().empty())) {
@@ -543,8 +545,9 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
   });
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
     for (const proto::WritebackCacheInfo& cache : fs.writeback_cache()) {
-      if (in_use.contains({fs.fs_id(), cache.host(), cache.dir()}) ||
-          in_use.contains({fs.fs_id(), cache.host(), ""}))
+      if ((fs.has_fork() && cache.fs_id() != fs.fs_id()) ||
+          in_use.contains({fs::FamilyIdOf(fs), cache.host(), cache.dir()}) ||
+          in_use.contains({fs::FamilyIdOf(fs), cache.host(), ""}))
         continue;
       check->Add(
           kWarning,
@@ -588,7 +591,8 @@ void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
 }
 
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
-  if (!fs.require_token() || (usage.backup_key_id().empty() && !usage.has_replicated())) return;
+  if (!fs.require_token() || fs.has_fork() || (usage.backup_key_id().empty() && !usage.has_replicated()))
+    return;
   const std::string subject = FsName(fs);
   if (!fs.recovery_key().confirmed()) {
     check->Add(
@@ -742,6 +746,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
     if (!usage) continue;
     const auto name = [&] { return FsName(fs); };
     const std::string action = fmt::format("raise the limit with 'curvefs fs update {}", fs.fs_name());
+    if (fs.has_fork() && fs.root_inode_id() != kRootInode.value) continue;  // Its limits appear as a quota.
     examine(name, usage->bytes(), fs.capacity(), true, action + " --capacity SIZE'");
     examine(name, usage->inodes(), fs.inodes(), false, action + " --inodes N'");
     examine([&] { return "the volume of " + name(); }, usage->volume_bytes(), fs.volume().volume_size(), true,

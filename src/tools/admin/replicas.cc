@@ -150,7 +150,7 @@ Status FinishRestore(Cluster& cluster, const std::string& fs_name, const proto::
     request.set_expires_s(token.expires_s());
     request.set_comment(token.comment());
     request.set_subdir(token.subdir());
-    request.set_trust_client(!token.subdir().empty() && !token.confined());
+    request.set_trust_client((!token.subdir().empty() || settings.has_fork()) && !token.confined());
     if (token.has_squash()) *request.mutable_squash() = token.squash();
     request.set_serves_cache(token.serves_cache());
     request.set_single_use(token.single_use());

@@ -438,6 +438,7 @@ Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& o
   out << first.dump() << '\n';
   uint64_t pairs = 0;
   RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {
+    if (meta::KindOfKey(key) == meta::KeyKind::kHold) return true;  // The dump has no forks.
     ++pairs;
     return static_cast<bool>(out << PairToJson(key, value) << '\n');
   }));

@@ -11,6 +11,7 @@
 #include "client/data/parallel_loop.h"
 #include "client/local_state/token_file.h"
 #include "common/base/bytes.h"
+#include "common/base/fork_objects.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/uuid.h"
@@ -68,6 +69,18 @@ Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
   return store.Commit(batch);
 }
 
+// Returns their numbers and tags.
+Result<std::set<std::pair<uint32_t, uint32_t>>> ListForksWithBackups(Disk& disk, fs::ObjectsOptions options) {
+  options.with_forks = true;
+  ASSIGN_OR_RETURN(const auto store, fs::OpenStoreOfUnknownFs(disk, options));
+  std::set<std::pair<uint32_t, uint32_t>> forks;
+  RETURN_IF_ERROR(store->List(FirstBackupIdOfFork(1), [&](const store::ObjectName& name) {
+    if (name.block == 0) forks.emplace(ForkNumberOf(name.object_id), name.fs.value);
+    return true;
+  }));
+  return forks;
+}
+
 Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const OpenBackupOptions& options,
                           OpenedBackup* backup) {
   ASSIGN_OR_RETURN(const proto::BackupManifest manifest, listed.manifest);
@@ -84,8 +97,14 @@ Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const Open
   const fs::StoreUrl url =
       fs::ResolveStoreUrl({}, /*fresh=*/true, options.store, "").value_or(fs::StoreUrl());
   fs::Buckets buckets(disk, url, options.store);
-  ASSIGN_OR_RETURN(backup->verified,
-                   fs::VerifyBackup(*backup->store, buckets, listed.id, backup->keys, options.progress));
+  std::optional<Result<std::set<std::pair<uint32_t, uint32_t>>>> forks;
+  const auto with_fork = [&](const proto::SnapshotHold& hold) {
+    if (options.with_forks && !forks) forks = ListForksWithBackups(disk, options.store);
+    return forks && *forks && (*forks)->contains({hold.fork_number(), hold.fork_tag()});
+  };
+  ASSIGN_OR_RETURN(backup->verified, fs::VerifyBackup(*backup->store, buckets, listed.id, backup->keys,
+                                                      options.progress, with_fork));
+  if (forks && !*forks) return forks->error();
   const Status& s = backup->verified.missing;
   if (s.ok() || options.allow_missing_objects) return {};
   return {s.code(), s.message() + " (--allow-missing-objects restores the rest)"};
@@ -286,7 +305,7 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
 }
 
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
-  OpenedBackup backup;
+  OpenedBackup backup{.secret = options.secret};
   const std::string& source = *options.store.data;
   ASSIGN_OR_RETURN(backup.store, fs::OpenStoreOfUnknownFs(disk, options.store));
   ASSIGN_OR_RETURN(const auto all, fs::ListBackups(*backup.store));

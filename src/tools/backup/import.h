@@ -59,6 +59,7 @@ struct OpenedBackup {
   fs::VerifiedBackup verified;
   // Those of the newest backup, so that a token that has been revoked since does not return.
   proto::BackupSettings settings;
+  fs::Secret secret;
   bool superseded = false;  // The store has a newer backup that is complete.
 };
 
@@ -70,6 +71,7 @@ struct OpenBackupOptions {
   fs::Secret secret;
   std::string recovery_key;  // If not empty, only a backup that was created with it is accepted.
   bool allow_missing_objects = false;
+  bool with_forks = false;  // Includes the snapshots of the forks that have backups in the store.
   fs::BackupProgress progress;
 };
 // Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt,

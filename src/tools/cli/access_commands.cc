@@ -229,11 +229,9 @@ void AddTokenOptions(Command& create, TokenArgs* args) {
       "--subdir", "PATH", &options->subdir,
       "Confine the token to this directory, which becomes the root of its mounts. The metaservers "
       "deny access to everything else.");
-  create
-      .AddFlag("--trust-client", &options->trust_client,
-               "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
-               "client.")
-      .Needs("--subdir");
+  create.AddFlag("--trust-client", &options->trust_client,
+                 "Let only the client enforce --subdir. This prevents mistakes, but does not stop a modified "
+                 "client. For the fork of a directory, fsck, gc and backups need such a token.");
   create.AddFlag("--serve-cache", &options->serve_cache,
                  "Allow serving a disk cache to cache groups. Their clients trust such a member as they "
                  "trust the data store.");

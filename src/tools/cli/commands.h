@@ -42,6 +42,7 @@ void AddCopysetCommand(Command& parent);
 void AddDoctorCommand(Command& parent);
 void AddDumpCommand(Command& parent);
 void AddEventsCommand(Command& parent);
+void AddForkCommand(Command& parent);
 void AddFsCommand(Command& parent);
 void AddFsckCommand(Command& parent);
 void AddGcCommand(Command& parent);

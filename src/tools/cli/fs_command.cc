@@ -64,6 +64,7 @@ Json FsToJson(const proto::FsInfo& fs) {
             {"chunk_size", fs.chunk_size()},
             {"token", fs.require_token()},
             {"token_unconfirmed", fs.require_token_pending()},
+            {"fork", fs.has_fork()},
             {"compress", CompressionOf(fs)},
             {"encrypted", !fs.codes().encrypted_with().empty()}};
   if (!fs.codes().encrypted_with().empty()) json["encrypted_with"] = fs.codes().encrypted_with();
@@ -125,6 +126,7 @@ void PrintFs(const proto::FsInfo& fs, bool json, const Result<admin::Backlog>* b
   table.AddRow("id", fs.fs_id());
   table.AddRow("uuid", fs.uuid());
   table.AddRow("state", admin::FsStateName(fs));
+  if (fs.has_fork()) table.AddRow("fork", "yes; see 'curvefs fork list " + fs.fs_name() + "'");
   table.AddRow("data", fs::DataStoreText(fs));
   if (fs.has_volume()) table.AddRow("volume size", config::FormatSize(fs.volume().volume_size()));
   if (fs.has_s3())
@@ -245,7 +247,9 @@ Status RunFsDelete(admin::Cluster& cluster, const FsDeleteArgs& args) {
   progress.reset();
   Json json{{"deleted", fs.fs_name()}, {"uuid", fs.uuid()}, {"data", store}};
   std::string text = fmt::format("deleted file system '{}'", fs.fs_name());
-  if (options.delete_data) {
+  if (fs.has_fork()) {
+    text += "; the data that it has added is deleted in the background";
+  } else if (options.delete_data) {
     json["objects_deleted"] = report.objects_deleted;
     text += fs.has_volume() ? fmt::format(" and its data on {}", store)
                             : fmt::format(" and {} in {}", CountOf(report.objects_deleted, "object"), store);

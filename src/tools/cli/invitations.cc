@@ -105,21 +105,7 @@ Status SelectCredentials(std::vector<std::string>* args) {
 }
 
 Result<Invitation> NewInvitation(admin::Cluster& cluster) {
-  ASSIGN_OR_RETURN(const auto topology, admin::ListTopology(cluster));
-  std::vector<std::string> addresses;
-  for (const proto::Host& host : topology.host()) {
-    if (host.role() != proto::Host::METASERVER) addresses.push_back(host.address());
-  }
-  if (addresses.empty())
-    return Fail(Code::kNotSupported,
-                "invitations need a cluster that was created with 'curvefs server init'; use "
-                "'curvefs fs token create' instead");
-  if (!cluster.options().tls.given())
-    return Fail(Code::kNotSupported,
-                "invitations need TLS; create a cluster with 'curvefs cluster up --tls'");
-  ASSIGN_OR_RETURN(const std::string roots, Disk::Posix().ReadWholeFile(cluster.options().tls.ca));
-  return Invitation{.authority = net::Authority::FingerprintOf(roots),
-                    .servers = absl::StrJoin(addresses, ",")};
+  return client::NewInvitation(cluster.mds(), cluster.options().tls);
 }
 
 Result<std::pair<admin::CreatedToken, std::string>> InviteToFs(admin::Cluster& cluster, const std::string& fs,

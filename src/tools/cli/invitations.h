@@ -21,8 +21,7 @@ std::vector<std::string> TakeArguments(int argc, char** argv);
 // CURVEFS_TOKEN takes precedence over the token of an invitation.
 Status SelectCredentials(std::vector<std::string>* args);
 
-// Returns an invitation with the addresses and the authority of the cluster, to which the caller adds the
-// secret. Returns kNotSupported if the servers of the cluster are run separately.
+// See client::NewInvitation.
 Result<client::Invitation> NewInvitation(admin::Cluster& cluster);
 
 // Creates a token, and returns the invitation that contains it. That is what goes to `options.output_file`.

@@ -67,9 +67,10 @@ std::unique_ptr<Command> MakeRootCommand() {
     root->BeginSection(heading);
     for (const auto add : commands) add(*root);
   };
-  add_section("Use a file system", {AddMountCommand, AddUmountCommand, AddInfoCommand, AddDuCommand,
-                                    AddQuotaCommand, AddSnapshotCommand, AddCloneCommand, AddImportCommand,
-                                    AddExportCommand, AddTrashCommand, AddWarmupCommand, AddCompactCommand});
+  add_section("Use a file system",
+              {AddMountCommand, AddUmountCommand, AddInfoCommand, AddDuCommand, AddQuotaCommand,
+               AddSnapshotCommand, AddForkCommand, AddCloneCommand, AddImportCommand, AddExportCommand,
+               AddTrashCommand, AddWarmupCommand, AddCompactCommand});
   add_section("Use files without a mount", {AddFileCommands});
   add_section("Examine a mount", {AddStatsCommand, AddProfileCommand, AddTraceCommand, AddLocksCommand,
                                   AddDoctorCommand, AddBenchCommand});

@@ -19,6 +19,7 @@
 #include "meta/proto/shared_numbers.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
+#include "tools/admin/fork_restore.h"
 #include "tools/admin/replicas.h"
 #include "tools/backup/dump.h"
 #include "tools/cli/backup_source.h"
@@ -40,6 +41,7 @@ struct ImportArgs : MdsArgs {
   bool takeover = false, share_keys = false, keep_keys = false;
   std::function<Status()> before_takeover;  // If it is set and fails, the new file system is deleted.
   std::string recovery_key;  // That of the original. If it is empty and one is needed, a new one is created.
+  admin::ForkRestore forks;
   Json result = Json::object();
 
   // Adds `fields` to the result, or prints `text`.
@@ -117,8 +119,9 @@ Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
 
 // Sets `token_id` to that of access->token, if the file system needs one.
 Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const tools::Original& original,
-                     const std::string& source, const std::string& recovery_key, tools::ClusterAccess* access,
+                     const std::string& source, ImportArgs& args, tools::ClusterAccess* access,
                      uint32_t* token_id) {
+  const std::string& recovery_key = args.recovery_key;
   if (original.settings.has_replica())
     RETURN_IF_ERROR(admin::UpdateReplica(cluster, fs.fs_name(), proto::UpdateReplicaRequest::SET,
                                          original.settings.replica()));
@@ -129,12 +132,16 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
   }
   if (fs.require_token()) {
     ASSIGN_OR_RETURN(const admin::CreatedToken token,
-                     admin::CreateToken(cluster, fs.fs_name(), {.comment = "created by a restore"}));
+                     admin::CreateToken(cluster, fs.fs_name(), {.comment = admin::kRestoreTokenComment}));
     RETURN_IF_ERROR(token.enforced);
     access->token = token.secret;
     *token_id = token.info.token_id();
   }
   RETURN_IF_ERROR(tools::ImportIntoCluster(source, *access, original));
+  // The original's forks may still exist in this cluster.
+  if (fs.fs_name() != original.image.name()) args.forks.name_prefix = fs.fs_name() + "-";
+  if (original.backup != nullptr)
+    RETURN_IF_ERROR(admin::RestoreForks(cluster, fs, *original.backup, *access, &args.forks));
   return admin::FinishRestore(cluster, fs.fs_name(), original.settings);
 }
 
@@ -150,7 +157,7 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
                                             original.backup != nullptr ? original.backup->manifest().id() : 0,
                                             original.settings.incremental()));
   uint32_t token_id = 0;
-  Status s = FillClusterFs(cluster, fs, original, source, args.recovery_key, &access, &token_id);
+  Status s = FillClusterFs(cluster, fs, original, source, args, &access, &token_id);
   if (s.ok() && args.before_takeover) s = args.before_takeover();
   if (fs.has_restoring() && (IsNoReply(s.code()) || s.code() == Code::kStale || s.code() == Code::kBusy))
     return {s.code(), s.message() + "; repeat the command to continue the restore"};
@@ -161,6 +168,9 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
     return s;
   }
   args.Report({{"source", source}}, "created the file system " + source);
+  if (const auto& forks = args.forks.restored; !forks.empty())
+    args.Report({{"forks", forks}},
+                fmt::format("restored {}; see 'curvefs fork list {}'", CountOf(forks.size(), "fork"), name));
   const bool invites = NewInvitation(cluster).has_value();
   if (!access.token.empty() && !invites)
     args.Report({{"token", access.token}},
@@ -310,7 +320,7 @@ uint64_t FindInterruptedRestore(const RestoreArgs& args) {
   for (const auto all = cluster ? admin::ListFileSystems(*cluster).value_or(proto::ListFsInfoResponse())
                                 : proto::ListFsInfoResponse();
        const proto::FsInfo& fs : all.fs()) {
-    if (fs.has_restoring() && fs.state() != proto::FS_DELETING &&
+    if (fs.has_restoring() && !fs.has_fork() && fs.state() != proto::FS_DELETING &&
         (args.fs.empty() ? fs::DataStoreText(fs) == args.store.data : fs.fs_name() == args.fs))
       return fs.restoring().backup_id();
   }
@@ -323,13 +333,15 @@ Status RunRestore(RestoreArgs args) {
   args.source.store.data = fs::AbsoluteStoreUrl(*args.store.data);
   args.store = args.source.store;
   if (args.at && args.backup_id != 0) return {Code::kInvalid, "give either --at or --backup"};
-  tools::OpenBackupOptions options{.id = args.backup_id, .allow_missing_objects = args.allow_missing_objects};
+  tools::OpenBackupOptions options{.id = args.backup_id,
+                                   .allow_missing_objects = args.allow_missing_objects,
+                                   .with_forks = args.dir.empty()};
   if (args.at) {
     ASSIGN_OR_RETURN(options.at, config::ParsePastTime(*args.at, Clock::System().Wall()));
   }
   const uint64_t interrupted = FindInterruptedRestore(args);
   if (options.id == 0 && !args.at) options.id = interrupted;
-  ASSIGN_OR_RETURN(tools::OpenedBackup backup, args.source.Open(std::move(options)));
+  ASSIGN_OR_RETURN(tools::OpenedBackup backup, args.source.Open(options));
   if (const uint64_t id = backup.verified.reader->manifest().id(); interrupted != 0 && id != interrupted)
     return {
         Code::kExists,
@@ -351,6 +363,14 @@ Status RunRestore(RestoreArgs args) {
               fmt::format("restoring backup {} of '{}' from {}, with {}", manifest.id(),
                           ToPrintable(reader.image().name()), FormatTime(created),
                           CountOf(manifest.inodes(), "inode")));
+  args.forks.backups = std::move(options);
+  args.forks.backups.store = args.store;
+  args.forks.backups.secret = backup.secret;
+  args.forks.backups.recovery_key = backup.keys.recovery;
+  args.forks.backups.progress = [](uint64_t) { return Status(); };
+  if (args.backup_id != 0) args.forks.backups.at = created;
+  if (!args.dir.empty() && reader.omitted_forks() > 0)
+    PrintWarning("the file system has forks, which only a restore into a cluster includes");
   if (const Status& s = backup.verified.missing; !s.ok())
     PrintWarning(s.message() + "; 'curvefs fsck' lists the files that are affected");
   if (backup.superseded)
@@ -440,7 +460,8 @@ void AddRestoreCommand(Command& parent) {
       "are "
       "not copied. Without --takeover, the new file "
       "system is read-only and "
-      "cannot harm the original, which makes this a drill. It has the snapshots, the settings and the tokens "
+      "cannot harm the original, which makes this a drill. It has the snapshots, the forks, the settings and "
+      "the tokens "
       "of the original. An interrupted restore continues when it is repeated.\n\nIf the "
       "original is lost, pass --takeover, or run 'curvefs takeover' on the copy later. 'curvefs backup list "
       "URL' lists the backups.");

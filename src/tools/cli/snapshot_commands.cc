@@ -1,16 +1,19 @@
-// `curvefs snapshot`, `curvefs backup`, `curvefs clone` and `curvefs trash`. They run control commands.
+// `curvefs snapshot`, `fork`, `backup`, `clone` and `trash`. Most of them run control commands.
 #include <fcntl.h>
 #include <sys/stat.h>
 
 #include <cstdio>
 #include <filesystem>
 
+#include "client/assembly/fs_info.h"
+#include "client/features/snapshots/forks.h"
 #include "client/local_state/mount_table.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "common/config/values.h"
 #include "meta/proto/shared_numbers.h"
+#include "tools/admin/file_systems.h"
 #include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
@@ -25,6 +28,9 @@ namespace {
 struct SnapshotArgs {
   std::string path, name, other;
   std::optional<uint64_t> hourly, daily, weekly, id;
+  Duration ttl{};
+  std::optional<uint64_t> capacity;
+  uint64_t inodes = 0;
   std::optional<std::string> every, keep, since;
   bool all = false, json = false, dry_run = false;
   BackupSource source;
@@ -169,6 +175,78 @@ Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
   PrintChanges(rows, args.json);
+  return {};
+}
+
+Status RunForkCreate(Connections& connections, const SnapshotArgs& args) {
+  const auto ttl = std::chrono::ceil<std::chrono::seconds>(args.ttl).count();
+  fs::ControlRequest request{"fork_create",
+                             {{"name", Base64Encode(args.name)},
+                              {"ttl_s", static_cast<uint64_t>(ttl)},
+                              {"capacity", args.capacity.value_or(0)},
+                              {"inodes", args.inodes}}};
+  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
+  RETURN_IF_ERROR(AddDirectory(target, &request));
+  ASSIGN_OR_RETURN(const auto fork, target.Call(request));
+  if (args.json) return PrintJson(FieldsToJson(fork)), Status();
+  const bool needs_token = fork.contains("token") && !fork.contains("invitation");
+  std::fprintf(stderr, "created the fork '%s'; give this to 'curvefs mount'%s:\n", args.name.c_str(),
+               needs_token ? ", with the token on the second line" : "");
+  Print("{}\n", TextIn(fork, fork.contains("invitation") ? "invitation" : "source"));
+  if (needs_token) Print("{}\n", TextIn(fork, "token"));
+  return {};
+}
+
+Status RunForkDiff(Connections& connections, const SnapshotArgs& args) {
+  fs::ControlRequest request{"snapshot_diff", {{"origin", true}, {"present", true}}};
+  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
+  RETURN_IF_ERROR(AddDirectory(target, &request));
+  std::vector<fs::ControlFields> rows;
+  RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
+  PrintChanges(rows, args.json);
+  return {};
+}
+
+Status RunForkList(admin::Cluster& cluster, const MdsArgs& args) {
+  ASSIGN_OR_RETURN(const proto::FsInfo member,
+                   args.fs.empty() ? proto::FsInfo() : fs::FindFs(cluster.mds(), args.fs));
+  const uint32_t family = fs::FamilyIdOf(member);
+  ASSIGN_OR_RETURN(const auto all, admin::ListFileSystems(cluster));
+  std::map<uint32_t, std::string> names;
+  for (const proto::FsInfo& fs : all.fs()) names[fs.fs_id()] = fs.fs_name();
+  Table table({{"NAME"},
+               {"ORIGIN"},
+               {"CREATED"},
+               {"EXPIRES"},
+               {"MOUNTS", Table::kRight},
+               {"ADDED", Table::kRight},
+               {"INODES", Table::kRight}});
+  Json json = Json::array();
+  for (const proto::FsInfo& fs : all.fs()) {
+    const proto::ForkInfo& fork = fs.fork();
+    if (!fs.has_fork() || fs.state() == proto::FS_DELETING || (family != 0 && fork.family_fs_id() != family))
+      continue;
+    const Timestamp created{fork.created_s() * 1'000'000'000}, expires{fork.expires_s() * 1'000'000'000};
+    table.AddRow(fs.fs_name(), names[fork.base_fs_id()], FormatTime(created),
+                 expires.ns != 0 ? FormatTime(expires) : "never", fs.mount_num(),
+                 config::RoundedSize(fork.added_bytes()), fmt::format("{:+}", fork.added_inodes()));
+    json.push_back({{"name", fs.fs_name()},
+                    {"origin", names[fork.base_fs_id()]},
+                    {"family", names[fork.family_fs_id()]},
+                    {"created", JsonTime(created)},
+                    {"expires", expires.ns != 0 ? Json(JsonTime(expires)) : Json()},
+                    {"mounts", fs.mount_num()},
+                    {"added_bytes", fork.added_bytes()},
+                    {"added_inodes", fork.added_inodes()}});
+  }
+  PrintResult(args.json, json, json.empty() ? "there are no forks\n" : table.ToString());
+  return {};
+}
+
+Status RunForkDelete(admin::Cluster& cluster, const MdsArgs& args) {
+  ASSIGN_OR_RETURN(const std::string token, cluster.AccessToken());
+  RETURN_IF_ERROR(client::DeleteFork(cluster.mds(), args.fs, token));
+  PrintResult(args.json, {{"deleted", args.fs}}, fmt::format("deleted the fork '{}'\n", args.fs));
   return {};
 }
 
@@ -500,6 +578,49 @@ Command& AddPathCommand(Command& parent, const std::shared_ptr<SnapshotArgs>& ar
 }
 
 }  // namespace
+
+void AddForkCommand(Command& parent) {
+  auto args = std::make_shared<SnapshotArgs>();
+  Command& group = parent.AddCommand("fork", "Make a writable copy of a tree in an instant");
+  group.SetDescription(
+      "A fork is a new file system in a cluster that starts with the files of a directory or a snapshot. It "
+      "copies "
+      "neither data nor metadata, and neither side sees the other's later changes. The word 'create' can be "
+      "left out.");
+  group.AddExample("curvefs mount \"$(curvefs fork /mnt/project job-1 --ttl 2h)\" /work");
+  group.SetDefaultCommand("create");
+  Command& create =
+      AddPathCommand(group, args, "create", "Create a fork, and print what mounts it", &RunForkCreate,
+                     "curvefs fork create /mnt/project/.snapshots/nightly job-1", "SOURCE");
+  create.SetDescription(
+      "If the origin requires tokens, the result is a secret that grants access to the fork alone.");
+  create.AddPositional("NAME", &args->name, "Name of the new file system.").Required();
+  create.AddOption("--ttl", "TIME", &args->ttl,
+                   "Delete the fork after this time, once it has neither mounts nor forks.");
+  create.AddOption("--capacity", "SIZE", config::ValueSink::Size(&args->capacity),
+                   "Limit on its file data, including what it inherits.");
+  create.AddOption("--inodes", "N", &args->inodes,
+                   "Limit on its files and directories, including those it inherits.");
+
+  auto listed = std::make_shared<MdsArgs>();
+  Command& list = group.AddCommand("list", "List forks, and what each adds to its origin");
+  list.SetDescription(
+      "ADDED is the file data that the fork has written and still uses. INODES is the change in their "
+      "number.");
+  list.AddPositional("FS", &listed->fs, "Any member of a family of forks. Default: all families.");
+  SetMdsAction(list, listed, &RunForkList);
+  list.AddExample("curvefs fork list home");
+  AddPathCommand(group, args, "diff", "List the paths that have changed in a fork", &RunForkDiff,
+                 "curvefs fork diff /work", "DIR")
+      .SetDescription(
+          "Each path below DIR is marked as added (+), removed (-), renamed (R) or modified (M).");
+  auto deleted = std::make_shared<MdsArgs>();
+  Command& remove = group.AddCommand("delete", "Delete a fork that has neither mounts nor forks");
+  remove.SetDescription("Its data and its backups are deleted in the background.");
+  remove.AddPositional("FORK", &deleted->fs, "Its name, its URL or its invitation.").Required();
+  SetMdsAction(remove, deleted, &RunForkDelete);
+  remove.AddExample("curvefs fork delete job-1");
+}
 
 void AddSnapshotCommand(Command& parent) {
   auto args = std::make_shared<SnapshotArgs>();

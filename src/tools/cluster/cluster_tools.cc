@@ -7,6 +7,7 @@
 #include <optional>
 #include <utility>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
 #include "client/assembly/cluster_generation.h"
 #include "client/assembly/fs_info.h"
@@ -34,6 +35,8 @@ struct OpenedCluster {
   fs::OpenedObjects opened;
   proto::FsInfo info;
   std::string token;
+  std::shared_ptr<fs::MetadataGeneration> generation;
+  fs::ObjectsOptions objects;
 
   bool encrypted() const { return !info.codes().encrypted_with().empty(); }
 };
@@ -84,8 +87,9 @@ Result<OpenedCluster> OpenCluster(const std::string& name, const ClusterAccess& 
                                                                .cluster = access.cluster,
                                                                .tls = access.tls,
                                                                .token = options.client.token}));
-  ASSIGN_OR_RETURN(cluster.opened,
-                   fs::OpenDataStore(Disk::Posix(), info, objects, read_only, std::move(generation)));
+  ASSIGN_OR_RETURN(cluster.opened, fs::OpenDataStore(Disk::Posix(), info, objects, read_only, generation));
+  cluster.generation = std::move(generation);
+  cluster.objects = objects;
   ASSIGN_OR_RETURN(fs::FsDescription description, fs::DescriptionOf(info));
   cluster.info = info;
   cluster.token = options.client.token;
@@ -159,6 +163,15 @@ Result<GcReport> RunClusterGc(const std::string& source, const ClusterAccess& ac
                             "no client is writing",
                             source));
   }
+  if (options.remove && cluster.info.was_forked()) {
+    ASSIGN_OR_RETURN(const auto all, cluster.mds->Call<proto::ListFsInfoResponse>(
+                                         "MdsService/ListFsInfo", proto::ListFsInfoRequest()));
+    for (const proto::FsInfo& fork : all.fs()) {
+      if (fs::AwaitsForkDeletion(fork) && fork.fork().family_fs_id() == cluster.info.fs_id())
+        RETURN_IF_ERROR(
+            fs::FinishForkDeletion(*cluster.mds, fork, {cluster.token, cluster.generation, cluster.objects}));
+    }
+  }
   return GcCluster(*cluster.state, Clock::System(), *cluster.opened.store, options);
 }
 
@@ -180,6 +193,10 @@ Status ImportIntoCluster(const std::string& source, const ClusterAccess& access,
 Status DumpCluster(const std::string& source, const ClusterAccess& access, std::ostream& out) {
   ASSIGN_OR_RETURN(const fs::MountSource parsed, fs::ParseMountSource(source));
   ASSIGN_OR_RETURN(const OpenedCluster cluster, OpenCluster(source, access, /*read_only=*/true));
+  if (cluster.info.has_fork())
+    return {Code::kNotSupported,
+            "a fork cannot be dumped, because it depends on its origin; use 'curvefs backup create' or "
+            "'curvefs export'"};
   Original header;
   ASSIGN_OR_RETURN(header.description, fs::DescriptionOf(cluster.info));
   ASSIGN_OR_RETURN(header.image, fs::ImageOf(cluster.info));

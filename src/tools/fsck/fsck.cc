@@ -178,6 +178,7 @@ meta::Inode* Checker::EditInode(InodeId id) {
 Checker::ObjectCounts Checker::CountObjects() const {
   ObjectCounts counts;
   for (const auto& [id, object] : object_facts_) {
+    if (IsInherited(ObjectId(id))) continue;
     counts.in_use += object.needed();
     counts.found += object.needed() && object.listed_in_store;
     counts.freed += !object.needed() && object.freed;

@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/fork_objects.h"
 #include "common/base/format.h"
 #include "common/base/ids.h"
 #include "meta/kv/scratch_memory.h"
@@ -145,6 +146,22 @@ class Checker {
  private:
   // fsck_scan.cc: parses every record and collects the facts.
   Status ScanAll();
+  Status FindVisibleInodes();
+  // In a fork: whether the inode is left over from the base, because it was deleted there or lay outside the
+  // source.
+  bool IsHidden(InodeId id) const {
+    const auto first_own = first_own_inode_.find(PartitionOf(id));
+    return first_own != first_own_inode_.end() && (id.value & kInodeCounterMask) < first_own->second &&
+           !visible_.contains(id.value);
+  }
+  // Whether the base of a fork keeps this object or loan. The fork's counts for it mean nothing.
+  bool IsInherited(ObjectId id) const {
+    return fork_number_ != 0 && ForkNumberOf(ObjectId(id.value & ~meta::kLoanBit)) != fork_number_;
+  }
+  // Whether the file may have names that the fork of a directory does not show.
+  bool MayHaveHiddenNames(const InodeFacts& facts) const {
+    return root_ != kRootInode && (facts.flags & meta::kHasLinks) != 0;
+  }
   void ScanPair(std::string_view key, std::string_view value);
   void CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user);
   void CountVersion(const meta::ChunkRecord& record, PartitionId partition);
@@ -204,6 +221,10 @@ class Checker {
   const Progress progress_;
   const ReferencedNow referenced_now_;
   FsId fs_{1}, object_fs_{1};
+  InodeId root_ = kRootInode;
+  uint32_t fork_number_ = 0;
+  std::map<PartitionId, uint64_t>
+      first_own_inode_;  // In a fork: the lowest inode counter that it has not inherited.
   uint64_t hash_seed_ = 0;
   uint64_t chunk_size_ = 0;  // 0 if unknown.
   bool has_sources_ = false;
@@ -211,6 +232,7 @@ class Checker {
   std::optional<meta::SuperBlock> super_;
   kv::ScratchMemory scratch_;  // For the tables that grow with the file system.
   std::pmr::unordered_map<uint64_t, InodeFacts> inodes_{&scratch_};
+  std::pmr::unordered_set<uint64_t> visible_{&scratch_};                    // Only in a fork.
   std::pmr::unordered_map<uint64_t, ObjectFacts> object_facts_{&scratch_};  // Keyed by object id.
   std::pmr::unordered_map<uint64_t, LoanFacts> loans_{&scratch_};           // Keyed by loan id.
   struct PartitionFacts {
@@ -218,7 +240,8 @@ class Checker {
     uint64_t inodes = 0, bytes = 0, volume_bytes = 0, highest_inode = 0;
   };
   void NoteObjectId(ObjectId id) {
-    if (id.value < proto::kFirstMdsObjectId) highest_object_id_ = std::max(highest_object_id_, id.value);
+    if (id.value < proto::kFirstMdsObjectId && ForkNumberOf(id) == fork_number_)
+      highest_object_id_ = std::max(highest_object_id_, id.value);
   }
   uint64_t highest_object_id_ = 0;  // Among the ids that partition 0 allocates.
   std::map<uint32_t, PartitionFacts> partitions_;

@@ -27,6 +27,7 @@ using Level = Finding::Level;
 
 void Checker::CheckRefs(const ObjectFacts& object) {
   const ObjectId object_id = object.name.object_id;
+  if (IsInherited(object_id)) return;
   if (object.pins != object.versions) {
     AddRepairable("snapshot-pins", "snapshots have {} extents of object id {}, but its record says {}",
                   object.versions, object_id, object.pins);
@@ -106,8 +107,9 @@ struct Checker::Verdict {
 Checker::Verdict Checker::VerifyObject(const ObjectFacts& object) const {
   const auto lost = [](const Status& s) { return s.code() == Code::kNotFound || s.code() == Code::kCorrupt; };
   if (depth_ == Depth::kNames) {
-    // A volume cannot be listed.
-    if (object.listed_in_store || !object.name.location.empty()) return {.object = &object};
+    // A volume cannot be listed, and a fork lists only its own objects.
+    if (object.listed_in_store || IsInherited(object.name.object_id) || !object.name.location.empty())
+      return {.object = &object};
     return {&object, Status(Code::kNotFound, "is missing"), "missing-object"};
   }
   // A size from the listing saves a request.
@@ -277,7 +279,7 @@ Status Checker::CheckImports(fs::Buckets& buckets) {
     meta::ParsedKey key;
     if (!meta::ParseKey(raw_key, &key)) return true;
     if (key.kind == meta::KeyKind::kSource) check.AddSource(value);
-    if (key.kind == meta::KeyKind::kChunk) add(key.inode, value);
+    if (key.kind == meta::KeyKind::kChunk && !IsHidden(key.inode)) add(key.inode, value);
     const auto version =
         key.kind == meta::KeyKind::kVersion ? meta::DecodeVersion(raw_key, value) : std::nullopt;
     if (version && version->value && meta::KindOfKey(version->key) == meta::KeyKind::kChunk)
@@ -315,8 +317,8 @@ void Checker::CheckPartitions() {
   for (auto& [number, facts] : partitions_) {
     const meta::PartitionRecord stored = facts.stored.value_or(meta::PartitionRecord());
     meta::PartitionRecord right = stored;
-    right.inodes = facts.inodes;
-    right.bytes = facts.bytes;
+    // The counters of a fork include the hidden inodes.
+    if (fork_number_ == 0) right.inodes = facts.inodes, right.bytes = facts.bytes;
     right.volume_bytes = facts.volume_bytes;
     // A partition that has never allocated an inode has no counter.
     if (facts.highest_inode > kRootInode.value)

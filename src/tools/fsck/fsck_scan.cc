@@ -6,7 +6,7 @@
 #include "common/base/foreign_object.h"
 #include "common/base/format.h"
 #include "meta/model/delegation.h"
-#include "meta/model/snapshots.h"
+#include "meta/model/forks.h"
 #include "meta/model/well_formed.h"
 #include "tools/fsck/fsck_checker.h"
 
@@ -32,7 +32,10 @@ Status Checker::ScanAll() {
     object_fs_ = super->object_fs();
     chunk_size_ = super->chunk_size;
     encrypted_ = super->encrypted;
+    fork_number_ = super->base.number;
+    if (fork_number_ != 0) root_ = super->root;
   }
+  if (fork_number_ != 0) RETURN_IF_ERROR(FindVisibleInodes());
   // Growing the tables would access their elements in a random order, which is slow once they are on disk.
   size_t inodes = 0, extents = 0;
   RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view key, std::string_view) {
@@ -49,6 +52,41 @@ Status Checker::ScanAll() {
   });
 }
 
+// Starts from the root, and from the inodes that the fork has created or deleted.
+Status Checker::FindVisibleInodes() {
+  std::vector<InodeId> directories;
+  const auto add = [&](InodeId id, bool may_be_dir) {
+    if (visible_.insert(id.value).second && may_be_dir) directories.push_back(id);
+  };
+  add(root_, true);
+  RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view raw, std::string_view value) {
+    meta::ParsedKey key;
+    if (!meta::ParseKey(raw, &key)) return true;
+    if (key.kind == KeyKind::kOrphan || key.kind == KeyKind::kTombstone) add(key.inode, true);
+    if (key.kind == KeyKind::kMarker && key.snapshot == meta::kForkStart)
+      first_own_inode_[key.partition] =
+          meta::DecodeMarker(key.snapshot, value).value_or(meta::SnapshotMarker()).first_later_inode();
+    return true;
+  }));
+  for (const auto& [partition, first] : first_own_inode_) {
+    const std::string end = kv::PrefixEnd(meta::KindPrefix(fs_, partition, KeyKind::kDentry));
+    RETURN_IF_ERROR(view_.Scan(meta::InodePrefix(fs_, KeyKind::kDentry, MakeInodeId(partition, first)), end,
+                               [&](std::string_view raw, auto) {
+                                 if (meta::ParsedKey key; meta::ParseKey(raw, &key)) add(key.inode, true);
+                                 return true;
+                               }));
+  }
+  while (!directories.empty()) {
+    const std::string prefix = meta::InodePrefix(fs_, KeyKind::kDentry, directories.back());
+    directories.pop_back();
+    RETURN_IF_ERROR(view_.ScanPrefix(prefix, [&](std::string_view, std::string_view value) {
+      if (const auto entry = meta::DecodeDentry(value)) add(entry->inode, S_ISDIR(entry->type << 12));
+      return true;
+    }));
+  }
+  return {};
+}
+
 void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
   meta::ParsedKey key;
   if (!meta::ParseKey(raw_key, &key)) {
@@ -62,6 +100,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
   };
   switch (key.kind) {
     case KeyKind::kInode: {
+      if (IsHidden(key.inode)) return;
       auto inode = meta::DecodeInode(key.inode, value);
       if (!inode || !meta::IsWellFormed(*inode)) return malformed("inode");
       InodeFacts& facts = inodes_[key.inode.value];
@@ -84,6 +123,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kChunk: {
       const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
       if (!record) return malformed("extent");
+      if (IsHidden(key.inode) && IsInherited(record->counted_id())) return;
       if (record->in_object()) CountObjectUse(*record, key.partition, key.inode);
       return CheckRecord(key, *record, raw_key);
     }
@@ -114,6 +154,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kSource:
       has_sources_ = true;
       return;
+    case KeyKind::kHold:
     case KeyKind::kCatalog:
     case KeyKind::kDirectoryCatalog:  // The sweep removes that of a missing directory.
       return;
@@ -195,7 +236,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
 }
 
 void Checker::CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user) {
-  if (record.loan) {
+  if (record.loan && !IsInherited(record.loan)) {
     LoanFacts& loan = loans_[record.loan.value];
     loan.use = record;
     loan.counts.partition = partition;

@@ -29,6 +29,7 @@ Status Checker::ScanEntries() {
   RETURN_IF_ERROR(view_.Scan("", "", [&](std::string_view raw_key, std::string_view value) {
     meta::ParsedKey key;
     if (!meta::ParseKey(raw_key, &key) || repairs_.contains(std::string(raw_key))) return true;
+    if (IsHidden(key.inode) || (key.kind == KeyKind::kLink && IsHidden(key.parent))) return true;
     InodeFacts* owner = Find(key.inode);
     auto ownerless = [&](const char* what) {
       AddRepairable("no-inode", "{} belongs to inode {}, which is missing or has the wrong type", what,
@@ -136,7 +137,7 @@ void Checker::ScanEntry(const meta::ParsedKey& key, std::string_view raw_key, co
     return drop("entry-inode", fmt::format("points to inode {}, which does not exist", dentry.inode));
   }
   if (!meta::CheckName(key.name).ok()) return drop("entry-name", "the name is not valid");
-  if (dentry.inode == kRootInode) return drop("entry-inode", "points to the root directory");
+  if (dentry.inode == root_) return drop("entry-inode", "points to the root directory");
   if (child->is_dir() && child->parent != key.inode && !deferred) {
     // A dentry that matches the directory's parent field has priority, and may come later in the scan.
     deferred_.push_back({std::string(raw_key), dentry});
@@ -184,7 +185,7 @@ void Checker::CountPrimaryName(const meta::ParsedKey& key, InodeId child_id, Ino
 
 // Checks the parent field of a file, which names the directory that its usage is charged to.
 void Checker::CheckPrimaryParent(InodeId id, const InodeFacts& facts) {
-  if (!super_ || facts.is_dir() || facts.names == 0) return;
+  if (!super_ || facts.is_dir() || facts.names == 0 || MayHaveHiddenNames(facts)) return;
   InodeId primary_parent = facts.primary_parent;
   if (facts.primary_names == 0) {
     // Every dentry has a link record. Make the first one the primary dentry.
@@ -210,14 +211,15 @@ void Checker::CheckSuper() {
     AddFinding(
         Level::kLost, "super-block",
         "the superblock is missing; restore DIR/meta from a backup, or load a dump with 'curvefs load'");
-  InodeFacts* root = Find(kRootInode);
+  InodeFacts* root = Find(root_);
   if (root != nullptr && root->is_dir()) return;
   AddRepairable("root", "the root directory is missing");
-  meta::Inode& inode = edited_inodes_[kRootInode];  // Replaces any existing record.
-  inode.id = inode.parent = kRootInode;
+  meta::Inode& inode = edited_inodes_[root_];  // Replaces any existing record.
+  inode.id = root_;
+  inode.parent = kRootInode;
   inode.mode = S_IFDIR | 0755;
   inode.nlink = 2;
-  inodes_[kRootInode.value] = {.mode = inode.mode, .nlink = 2, .parent = kRootInode};
+  inodes_[root_.value] = {.mode = inode.mode, .nlink = 2, .parent = kRootInode};
 }
 
 // Returns true if valid dentries connect `dir` to the root.
@@ -227,7 +229,7 @@ bool Checker::Reaches(InodeId dir) {
   bool reached = false;
   for (InodeId at = dir;;) {
     InodeFacts* facts = Find(at);
-    if (at == kRootInode || (facts != nullptr && facts->reach == Reach::kReached)) {
+    if (at == root_ || (facts != nullptr && facts->reach == Reach::kReached)) {
       reached = true;
       break;
     }
@@ -265,7 +267,7 @@ void Checker::CheckReachability() {
 }
 
 void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
-  const bool named = facts.names > 0 || id == kRootInode;
+  const bool named = facts.names > 0 || id == root_;
   if (named && facts.orphan) {
     AddRepairable("orphan", "{} is marked as an orphan but still has a name", DescribeInode(id));
     Drop(meta::OrphanKey(fs_, id));
@@ -277,12 +279,13 @@ void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
   }
   if (!named) {
     if (facts.deleted_names > 0 && (facts.flags & meta::kRetired) != 0) return;  // It is in the trash.
-    if (facts.orphan) return;                                                    // The next mount purges it.
+    if (MayHaveHiddenNames(facts) && facts.nlink > 0) return;
+    if (facts.orphan) return;  // The next mount purges it.
     AddRepairable("unreachable", "inode {} has no name; a repair moves it to /lost+found", id);
     return MoveToLostAndFound(id, facts);
   }
   const uint32_t links = facts.is_dir() ? 2 + facts.subdirs : facts.names;
-  if (facts.nlink != links) {
+  if (facts.nlink < links || (facts.nlink > links && !MayHaveHiddenNames(facts))) {
     AddRepairable("link-count", "{} has link count {}, should be {}", DescribeInode(id), facts.nlink, links);
     EditInode(id)->nlink = links;
   }
@@ -292,7 +295,7 @@ void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
                   facts.entries);
     EditInode(id)->length = facts.entries;
   }
-  if (id == kRootInode && facts.parent != kRootInode) {
+  if (id == root_ && facts.parent != kRootInode) {
     AddRepairable("directory-parent", "the root is not its own parent");
     EditInode(id)->parent = kRootInode;
   }
@@ -330,7 +333,7 @@ void Checker::CheckAttributes(InodeId id, const InodeFacts& facts) {
 std::optional<InodeId> Checker::LostAndFound() {
   if (lost_and_found_ || !super_) return lost_and_found_;
   const std::string key =
-      meta::DentryKey(fs_, kRootInode, meta::NameHash(hash_seed_, kLostAndFoundName), kLostAndFoundName);
+      meta::DentryKey(fs_, root_, meta::NameHash(hash_seed_, kLostAndFoundName), kLostAndFoundName);
   std::string value;
   if (view_.Get(key, &value).ok()) {
     auto dentry = meta::DecodeDentry(value);
@@ -345,7 +348,7 @@ std::optional<InodeId> Checker::LostAndFound() {
   dir.id = MakeInodeId(PartitionId(0), counter);
   dir.mode = S_IFDIR | 0700;
   dir.nlink = 2;
-  dir.parent = kRootInode;
+  dir.parent = root_;
   Set(meta::InodeKey(fs_, dir.id), meta::EncodeInode(dir));
   Set(key, meta::EncodeDentry({dir.id, dir.mode >> 12}));
   lost_and_found_ = dir.id;
@@ -364,7 +367,7 @@ void Checker::MoveToLostAndFound(InodeId id, const InodeFacts& facts) {
 std::string Checker::PathOf(InodeId id) const {
   if (report_.findings.size() >= FsckReport::kMaxFindings) return "path not looked up";
   std::string path;
-  for (int depth = 0; id != kRootInode; ++depth) {
+  for (int depth = 0; id != root_; ++depth) {
     auto found = inodes_.find(id.value);
     if (found == inodes_.end() || found->second.names == 0 || depth > 256) return "?" + path;
     const InodeId parent = found->second.named_in;

@@ -4,6 +4,7 @@
 #include <random>
 #include <utility>
 
+#include "client/assembly/backup_settings.h"
 #include "common/base/log.h"
 #include "common/base/metrics.h"
 #include "common/net/token.h"
@@ -130,8 +131,11 @@ Status Service::UpdateEntries() {
   std::vector<EntryPtr> to_send;
   {
     const MutexLock lock(mu_);
-    for (const auto& [id, entry] : entries_) entry->listed = false;
+    for (const auto& [id, entry] : entries_) entry->listed = false, entry->deleted_forks.clear();
     for (const proto::FsInfo& fs : all.fs()) {
+      if (const auto family = entries_.find(fs.fork().family_fs_id());
+          family != entries_.end() && fs::AwaitsForkDeletion(fs))
+        family->second->deleted_forks.push_back(fs);
       if (fs.state() != proto::FS_INITED) continue;
       EntryPtr& entry = entries_[fs.fs_id()];
       if (entry == nullptr) entry = std::make_shared<Entry>();
@@ -305,6 +309,33 @@ Status Service::FollowSchedules(Entry& entry, const proto::FsInfo& fs, const adm
   return {};
 }
 
+// Works for about one time slice. A failure must not stop the other work, because it may concern only the
+// replica.
+void Service::FinishForkDeletions(Entry& entry, const proto::FsInfo& fs) {
+  fs::ForkDeletion how{.store = StoreOptions(entry)};
+  how.progress = [&](uint64_t) {
+    const MutexLock lock(mu_);
+    entry.progress_at = Now();
+  };
+  std::vector<proto::FsInfo> forks;
+  if (const MutexLock lock(mu_); Now() >= entry.next_fork_deletion) {
+    forks.swap(entry.deleted_forks);
+    how.token = entry.token;
+    how.replica_keys = entry.replica_keys;
+  }
+  const SteadyTime end = Now() + kTimeSlice;
+  for (auto fork = forks.begin(); fork != forks.end() && Now() < end; ++fork) {
+    const auto generation = how.metadata != nullptr ? how.metadata : OpenGeneration(cluster_, fs, how.token);
+    how.metadata = generation.value_or(nullptr);
+    const Status s = generation ? fs::FinishForkDeletion(cluster_.mds(), *fork, how) : generation.error();
+    if (s.ok()) continue;
+    ++counters_.errors;
+    entry.next_fork_deletion = Now() + kFirstDeclinePause;
+    return LogInfo("failed to delete the objects of a fork; will retry",
+                   {{"fs", fork->fs_name()}, {"error", s}});
+  }
+}
+
 // Works for one time slice. Returns true if more work is ready.
 Result<bool> Service::Maintain(Entry& entry, const proto::FsInfo& fs, admin::BacklogReader& reader) {
   if (!entry.routes || entry.failures > 0 || Now() - entry.routes_at > kRoutesLifetime) {
@@ -313,6 +344,7 @@ Result<bool> Service::Maintain(Entry& entry, const proto::FsInfo& fs, admin::Bac
   }
   ASSIGN_OR_RETURN(const admin::Backlog backlog, reader.Read(fs.fs_id(), *entry.routes));
   RETURN_IF_ERROR(FollowSchedules(entry, fs, backlog));
+  FinishForkDeletions(entry, fs);
   bool in_pass;
   {
     const MutexLock lock(mu_);

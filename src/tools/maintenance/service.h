@@ -50,8 +50,9 @@ class Service {
     std::string token;     // Empty until the data store has been checked.
     std::optional<proto::S3Keys> s3_keys, replica_keys;
     uint64_t settings_digest = 0;
-    fs::Maintainer::Backlog unprotected;  // For the metrics.
-    bool listed = true;                   // The file system still exists.
+    std::vector<proto::FsInfo> deleted_forks;  // Those of its family whose objects remain.
+    fs::Maintainer::Backlog unprotected;       // For the metrics.
+    bool listed = true;                        // The file system still exists.
     bool visiting = false;
     SteadyTime due{}, progress_at{};
     uint64_t queued_chunks = 0, freed_objects = 0;
@@ -63,7 +64,7 @@ class Service {
     std::optional<std::pair<uint64_t, int64_t>>
         passed;  // The fingerprint and the trash period of the last pass.
     std::optional<std::tuple<uint64_t, uint64_t, uint64_t>> polled;  // What had changed by the last poll.
-    SteadyTime polled_at{}, next_poll{};
+    SteadyTime polled_at{}, next_poll{}, next_fork_deletion{};
     uint32_t failures = 0;  // Consecutive failed visits.
     uint32_t declines = 0;  // Since work last succeeded.
   };
@@ -78,6 +79,7 @@ class Service {
   Status Acquire(Entry& entry, const proto::FsInfo& fs);
   Result<bool> Maintain(Entry& entry, const proto::FsInfo& fs, admin::BacklogReader& reader);
   Status FollowSchedules(Entry& entry, const proto::FsInfo& fs, const admin::Backlog& backlog);
+  void FinishForkDeletions(Entry& entry, const proto::FsInfo& fs);
   Result<std::shared_ptr<FsMaintainer>> OpenMaintainer(Entry& entry, const proto::FsInfo& fs);
   void CloseMaintainer(Entry& entry);
   void CloseMaintainerUnlessBusy(Entry& entry);

@@ -207,7 +207,8 @@ Status ReadPart(store::ObjectStore& store, const Archive& archive, const proto::
   for (ByteReader reader({part.data(), size}); reader.remaining() > 0;) {
     const auto key_size = reader.Le<uint16_t>();
     const auto value_size = reader.Le<uint32_t>();
-    const bool deleted = value_size == kDeletedValue && manifest.base_id() != 0;
+    const bool deleted = value_size == kDeletedValue && manifest.format() > kLastCompleteFormat &&
+                         index >= static_cast<int>(manifest.plain_parts());
     const std::string_view key = reader.Bytes(key_size), value = reader.Bytes(deleted ? 0 : value_size);
     if (!reader.ok() || key_size < meta::kKeyHeader || key_size > kMaxKey || value.size() > kMaxValue)
       return damaged("has a malformed record");

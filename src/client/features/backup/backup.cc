@@ -251,7 +251,8 @@ proto::BackupStatus& MutableStatusIn(SnapshotCatalog& catalog, uint64_t replica_
 
 Result<bool> HasChangedSince(const BackupSite& site, const SnapshotCatalog& catalog, const Snapshot& backup) {
   ASSIGN_OR_RETURN(const proto::BackupSettings settings, CurrentSettings(site));
-  if (backup.digest() != DigestOf(settings, catalog, SnapshotId(UINT32_MAX)) ||
+  ASSIGN_OR_RETURN(const SnapshotCatalog held, WithHolds(site.client, catalog));
+  if (backup.digest() != DigestOf(settings, held, SnapshotId(UINT32_MAX)) ||
       backup.recovery_key_id() != net::RecoveryKeyId(site.keys.recovery) ||
       StatusIn(catalog, site.replica_id()).needs_full())
     return true;
@@ -304,6 +305,7 @@ Result<proto::BackupManifest> CreateBackup(
     ASSIGN_OR_RETURN(backup, TakeBackupSnapshot(site, catalog, precondition));
     ASSIGN_OR_RETURN(catalog, client::ReadCatalog(site.client));
   }
+  ASSIGN_OR_RETURN(catalog, WithHolds(site.client, std::move(catalog)));
   const auto complete = BackupsIn(catalog, site.replica_id());
   const Snapshot* base = !complete.empty() && CanBeBase(*complete.back(), backup) ? complete.back() : nullptr;
   const bool merges = site.retention(catalog.schedule()).has_hourly_backups();

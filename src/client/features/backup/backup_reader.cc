@@ -7,9 +7,11 @@
 #include "client/data/parallel_loop.h"
 #include "client/features/backup/backup_records.h"
 #include "common/base/bytes.h"
+#include "common/base/fork_objects.h"
 #include "common/base/format.h"
 #include "common/base/hash.h"
 #include "common/base/injected_bug.h"
+#include "common/base/uuid.h"
 #include "meta/kv/store.h"
 #include "meta/model/delegation.h"
 #include "meta/model/transaction.h"
@@ -47,6 +49,16 @@ std::optional<std::string> WithoutVolume(std::string_view key, std::string_view 
   if (!extent || std::exchange(extent->location, {}).empty()) return std::nullopt;
   return (kind == KeyKind::kVersion ? std::string(value.substr(0, 1)) : "") +
          meta::EncodeChunk(InodeId(), *extent);
+}
+
+// The original fork may have used more ids since the backup, and so may other copies of it.
+std::optional<std::string> WithNewObjectIds(std::string_view key, std::string_view value) {
+  constexpr uint64_t kMinGap = kDataIdsPerFork / 64;
+  auto counters =
+      meta::KindOfKey(key) == KeyKind::kPartition ? meta::DecodePartition(value) : Fail(Code::kNotFound);
+  if (!counters || meta::PartitionOfKey(key) != PartitionId(0)) return std::nullopt;
+  counters->next_object_id += kMinGap + Xxh3(NewUuid()) % kMinGap;
+  return meta::EncodePartition(*counters);
 }
 
 }  // namespace
@@ -88,12 +100,13 @@ Result<std::vector<ListedBackup>> ListBackups(store::ObjectStore& store) {
 
 Result<std::unique_ptr<BackupReader>> BackupReader::Open(store::ObjectStore& store,
                                                          std::span<const Archive> all, uint64_t id,
-                                                         const BackupKeys& keys) {
+                                                         const BackupKeys& keys,
+                                                         const ForkFilter& with_fork) {
   std::unique_ptr<BackupReader> reader(new BackupReader(store, keys));
   reader->chain_ = FindChain(all, id);
   if (reader->chain_.empty()) return Fail(Code::kCorrupt, "an archive that it depends on is missing");
   RETURN_IF_ERROR(reader->ReadArchives());
-  RETURN_IF_ERROR(reader->SelectSnapshots());
+  RETURN_IF_ERROR(reader->SelectSnapshots(with_fork));
   RETURN_IF_ERROR(reader->SelectVersions());
   RETURN_IF_ERROR(reader->SelectTransactions());
   return reader;
@@ -164,7 +177,7 @@ Status BackupReader::ReadArchives() {
 }
 
 // Moves the catalog and the markers out of `rest_`.
-Status BackupReader::SelectSnapshots() {
+Status BackupReader::SelectSnapshots(const ForkFilter& with_fork) {
   const SnapshotId own(std::max(manifest().snapshot_id(), 1U));
   if (!catalog_.mutable_schedule()->ParseFromString(manifest().schedule()))
     return {Code::kCorrupt, "its manifest is malformed"};
@@ -181,6 +194,12 @@ Status BackupReader::SelectSnapshots() {
         if (!catalog_.ParseFromString(std::string(value)))
           return {Code::kCorrupt, "its list of snapshots is malformed"};
         for (const proto::Snapshot& snapshot : catalog_.snapshot()) contained.emplace(snapshot.id());
+        for (const proto::SnapshotHold& hold : catalog_.hold()) {
+          if (with_fork && with_fork(hold)) contained.emplace(forks_.emplace_back(hold).snapshot_id());
+        }
+        omitted_forks_ = static_cast<size_t>(catalog_.hold_size()) - forks_.size();
+        catalog_.clear_hold();
+        if (!forks_.empty()) catalog_.set_last_cut_id(own.value);
       } else if (parsed.snapshot <= own) {
         ASSIGN_OR_RETURN(meta::SnapshotMarker marker, meta::DecodeMarker(parsed.snapshot, value));
         if (marker.is_cut) catalog_.set_last_cut_id(own.value);
@@ -227,15 +246,21 @@ Status BackupReader::SelectCuts(meta::SnapshotRetention* retention) {
       return {Code::kCorrupt, "a list of snapshots is malformed"};
     for (const proto::Snapshot& snapshot : catalog.snapshot())
       used.insert(cuts[key.inode].emplace_back(snapshot.id()));
-    std::ranges::sort(cuts[key.inode]);
     return {};
   };
   RETURN_IF_ERROR(Scan([](uint64_t) { return Status(); }, add));
+  for (const proto::SnapshotHold& hold : forks_)
+    used.insert(cuts[InodeId(hold.root_inode_id())].emplace_back(hold.snapshot_id()));
+  for (auto& [dir, ids] : cuts) {
+    std::ranges::sort(ids);
+    ids.erase(std::ranges::unique(ids).begin(), ids.end());
+  }
   std::map<PartitionId, meta::SnapshotRetention::Partition> partitions;
   for (auto& [id, markers] : markers_) {
     std::erase_if(markers, [&](const auto& marker) { return marker.is_cut && !used.contains(marker.id); });
     partitions[id] = {markers, SnapshotId(catalog_.last_id())};
   }
+  if (is_fork()) return {};  // Its archives lack the inherited directories, so a sweep must decide later.
   const auto forgotten = retention->Decide(fs_.fs, std::move(partitions), std::move(cuts));
   for (const std::string& key : forgotten.absent)
     rest_[std::pmr::string(key, &memory_)] = kPresent + std::string(meta::kAbsentVersion);
@@ -257,7 +282,7 @@ Status BackupReader::SelectVersions() {
       const PartitionId partition = meta::PartitionOfKey(version->key);
       const SnapshotId before = version->key == previous.key ? previous.snapshot : SnapshotId();
       retain = meta::IsVersionUsed(*version, before, markers_[partition]) &&
-               (!has_cuts || meta::KindOfKey(version->key) == KeyKind::kInode ||
+               (!has_cuts || is_fork() || meta::KindOfKey(version->key) == KeyKind::kInode ||
                 retention.IsNeeded(*version, before));
       if (auto extent = retain ? version->PinnedExtent() : std::nullopt) {
         Pin& pin = pins_[{partition, extent->counted_id()}];
@@ -393,6 +418,11 @@ Result<MissingObjects> BackupReader::Verify(const BackupProgress& progress, cons
   RETURN_IF_ERROR(Scan(progress, [&](std::string_view key, std::string_view value) {
     // A restore skips a malformed extent, and no file reads that of a loan.
     auto extent = meta::KindOfKey(key) != KeyKind::kLoan ? meta::ExtentInRecord(key, value) : std::nullopt;
+    // The backups of its base cover what a fork inherits. See SelectCuts for its versions.
+    if (extent && is_fork() &&
+        (ForkNumberOf(extent->object_id) != image_.fork_number() ||
+         (meta::KindOfKey(key) == KeyKind::kVersion && catalog_.last_cut_id() != 0)))
+      extent.reset();
     if (extent && !is_stored(*extent)) {
       ++(meta::KindOfKey(key) == KeyKind::kVersion ? missing.snapshot_extents : missing.extents);
       if (missing.examples.size() < kMaxExamples && reported.insert(extent->object_id.value).second)
@@ -410,7 +440,9 @@ Result<MissingObjects> BackupReader::Verify(const BackupProgress& progress, cons
 Status BackupReader::ReadStep(size_t step, const ChangeSink& sink) const {
   const auto put = [&](std::string_view key, std::string_view value) {
     if (meta::KindOfKey(key) == KeyKind::kOrphan) return Status();
-    const std::optional<std::string> changed = image_.on_volume() ? WithoutVolume(key, value) : std::nullopt;
+    const std::optional<std::string> changed = image_.on_volume() ? WithoutVolume(key, value)
+                                               : is_fork()        ? WithNewObjectIds(key, value)
+                                                                  : std::nullopt;
     return sink(key, changed ? *changed : value);
   };
   if (step < parallel_steps()) return ReadPlainPart(static_cast<int>(step), put);
@@ -425,6 +457,9 @@ Status BackupReader::ReadStep(size_t step, const ChangeSink& sink) const {
             extent.loan ? meta::ObjectRef{object, extent.lender.value, 0, MakeInodeId(partition, 0)}
                         : meta::ObjectRef{object, extent.block, extent.compaction, extent.object_inode};
         RETURN_IF_ERROR(sink(meta::RetainedKey(fs_.fs, partition, object), meta::EncodeFreeObject(freed)));
+      }
+      for (const auto& [key, value] : rest_) {
+        if (is_fork() && value.front() == kAbsent) RETURN_IF_ERROR(sink(key, std::nullopt));
       }
       return ReadRest(put);
     case kMarkers:

@@ -30,6 +30,9 @@ struct MissingObjects {
   std::vector<meta::ChunkRecord> examples;  // For up to 100,000 of the objects.
 };
 
+// Selects the forks for which a backup of their base provides the snapshot. Null selects none.
+using ForkFilter = std::function<bool(const proto::SnapshotHold&)>;
+
 // Not thread-safe, except for ReadStep.
 class BackupReader {
  public:
@@ -37,13 +40,16 @@ class BackupReader {
   // and `all`, its archives, must outlive the result. Returns kCorrupt if an archive is missing or damaged,
   // and the errors of AuthenticateBackup.
   static Result<std::unique_ptr<BackupReader>> Open(store::ObjectStore& store, std::span<const Archive> all,
-                                                    uint64_t id, const BackupKeys& keys);
+                                                    uint64_t id, const BackupKeys& keys,
+                                                    const ForkFilter& with_fork = nullptr);
   // Returns the settings in one archive. They are empty in the formats of version 0.1.0.
   static Result<proto::BackupSettings> ReadSettings(store::ObjectStore& store, const Archive& archive,
                                                     const BackupKeys& keys);
 
   const proto::BackupManifest& manifest() const { return manifests_.back(); }
   const proto::FsImage& image() const { return image_; }
+  const std::vector<proto::SnapshotHold>& forks() const { return forks_; }  // The selected ones.
+  size_t omitted_forks() const { return omitted_forks_; }
   uint64_t records() const;      // In all archives.
   uint64_t fingerprint() const;  // Identifies the archives, and thereby the meaning of a step.
 
@@ -69,8 +75,9 @@ class BackupReader {
   };
 
   BackupReader(store::ObjectStore& store, BackupKeys keys) : store_(store), keys_(std::move(keys)) {}
+  bool is_fork() const { return image_.fork_number() != 0; }
   Status ReadArchives();
-  Status SelectSnapshots();
+  Status SelectSnapshots(const ForkFilter& with_fork);
   Status SelectCuts(meta::SnapshotRetention* retention);
   Status SelectVersions();
   Status SelectTransactions();
@@ -93,6 +100,8 @@ class BackupReader {
   // The records outside the plain parts, by key. A value starts with a byte that says whether it exists.
   std::pmr::map<std::pmr::string, std::pmr::string, std::less<>> rest_{&memory_};
   proto::SnapshotCatalog catalog_;
+  std::vector<proto::SnapshotHold> forks_;
+  size_t omitted_forks_ = 0;
   std::map<PartitionId, std::vector<meta::SnapshotMarker>> markers_;  // The last one is that of the backup.
   std::pmr::map<std::pair<PartitionId, ObjectId>, Pin> pins_{&memory_};
   std::pmr::set<std::pmr::string> orphans_{&memory_};

@@ -8,7 +8,8 @@
 #include "common/base/bytes.h"
 #include "common/base/injected_bug.h"
 #include "meta/model/delegation.h"
-#include "meta/model/snapshots.h"
+#include "meta/model/forks.h"
+#include "meta/model/transaction.h"
 
 namespace curvefs::fs {
 namespace {
@@ -24,13 +25,14 @@ class PartitionBackup {
   // `contained` has the ids of the snapshots that the backup contains, apart from the cuts. `copier` may be
   // null.
   PartitionBackup(client::SnapshotClient& client, PartitionId partition, meta::SnapshotRange range,
-                  const std::set<SnapshotId>& contained, bool has_cuts, ArchiveWriter& writer,
+                  const std::set<SnapshotId>& contained, bool has_cuts, bool is_fork, ArchiveWriter& writer,
                   ObjectCopier* copier)
       : client_(client),
         partition_(partition),
         range_(range),
         contained_(contained),
         has_cuts_(has_cuts),
+        is_fork_(is_fork),
         out_(writer),
         copier_(copier) {}
 
@@ -108,11 +110,25 @@ class PartitionBackup {
         });
   }
 
+  // A restore finishes the transactions from the archives alone, which in a fork lack the inherited records.
+  void AddKeysOfTransactions() {
+    kv::WriteBatch::ForEachTrusted(marker_->transactions, [&](auto, std::string_view key,
+                                                              std::string_view value) {
+      const auto intent =
+          meta::KindOfKey(key) == KeyKind::kIntent ? meta::DecodeIntent(value) : Fail(Code::kNotFound);
+      kv::WriteBatch::ForEachTrusted(intent ? intent->writes : "", [&](auto, std::string_view written, auto) {
+        if (std::ranges::count(meta::kInheritedKinds, meta::KindOfKey(written)) > 0)
+          changed_.emplace(written);
+      });
+    });
+  }
+
   Status WriteChanges() {
     RETURN_IF_ERROR(client::ForEachChangedKey(client_, partition_, range_, [&](std::string_view key) {
       if (meta::KindOfKey(key) != KeyKind::kSuperBlock) changed_.emplace(key);
       return Status();
     }));
+    if (is_fork_) AddKeysOfTransactions();
     std::set<std::string_view> deleted;
     std::vector<client::KeyRange> ranges;
     for (const std::string& key : changed_) {
@@ -154,7 +170,7 @@ class PartitionBackup {
   const PartitionId partition_;
   const meta::SnapshotRange range_;  // From the base, or 0, to the backup.
   const std::set<SnapshotId>& contained_;
-  const bool has_cuts_;
+  const bool has_cuts_, is_fork_;
   ArchiveWriter::Buffer out_;
   ObjectCopier* const copier_;
   std::optional<meta::SnapshotMarker> marker_, base_;
@@ -205,6 +221,15 @@ Result<proto::BackupSettings> CurrentSettings(const BackupSite& site) {
   return settings;
 }
 
+Result<proto::SnapshotCatalog> WithHolds(client::SnapshotClient& client, proto::SnapshotCatalog catalog) {
+  if (catalog.last_cut_id() == 0) return catalog;
+  ASSIGN_OR_RETURN(const auto holds, client::ReadHolds(client, PartitionId(0)));
+  for (const proto::SnapshotHold& hold : holds) {
+    if (hold.root_inode_id() != 0) *catalog.add_hold() = hold;
+  }
+  return catalog;
+}
+
 proto::SnapshotCatalog CatalogOfBackup(const proto::SnapshotCatalog& catalog, SnapshotId backup) {
   proto::SnapshotCatalog contained;
   *contained.mutable_schedule() = catalog.schedule();
@@ -213,6 +238,9 @@ proto::SnapshotCatalog CatalogOfBackup(const proto::SnapshotCatalog& catalog, Sn
     proto::Snapshot& added = *contained.add_snapshot() = snapshot;
     added.set_state(proto::Snapshot::READY);
     added.clear_hidden_at_id();
+  }
+  for (const proto::SnapshotHold& hold : catalog.hold()) {
+    if (hold.snapshot_id() < backup.value) *contained.add_hold() = hold;
   }
   return contained;
 }
@@ -223,7 +251,12 @@ Result<proto::BackupManifest> WriteArchive(const BackupSite& site, const proto::
   const bool incremental = backup.state() == proto::Snapshot::CRASH_CONSISTENT;
   const meta::SnapshotRange range{SnapshotId(base != nullptr ? base->id() : 0), SnapshotId(backup.id())};
   ASSIGN_OR_RETURN(proto::SnapshotCatalog catalog, ReadCatalogWith(site.client, range));
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog held, WithHolds(site.client, catalog));
+  // The full archive of a fork is a delta to its start.
+  const bool is_fork = settings.image().fork_number() != 0;
+  const meta::SnapshotRange written{is_fork && base == nullptr ? meta::kForkStart : range.from, range.to};
   std::set<SnapshotId> contained;
+  for (const proto::SnapshotHold& hold : held.hold()) contained.emplace(hold.snapshot_id());
   for (const proto::Snapshot& snapshot : catalog.snapshot()) {
     if (client::IsContainedIn(snapshot, range.to)) contained.emplace(snapshot.id());
   }
@@ -253,17 +286,19 @@ Result<proto::BackupManifest> WriteArchive(const BackupSite& site, const proto::
   ObjectCopier* const copier = backup.uploaded() ? nullptr : site.copier;
   std::vector<PartitionBackup> partitions;
   for (const PartitionId id : ids)
-    partitions.emplace_back(site.client, id, range, contained, catalog.last_cut_id() != 0, *writer, copier);
+    partitions.emplace_back(site.client, id, written, contained, catalog.last_cut_id() != 0, is_fork, *writer,
+                            copier);
   data::ParallelLoop loop(kPartitionThreads);
   RETURN_IF_ERROR(
       loop.RunUntilError(ids.size(), [&](size_t i) { return partitions[i].WriteFiles(incremental); }));
-  if (incremental && base == nullptr) RETURN_IF_ERROR(writer->EndPlainParts());
+  if (incremental && !written.from) RETURN_IF_ERROR(writer->EndPlainParts());
   RETURN_IF_ERROR(loop.RunUntilError(ids.size(), [&](size_t i) { return partitions[i].WriteSnapshots(); }));
 
   ArchiveWriter::Buffer out(*writer);
   for (const auto& [key, value] : sources) RETURN_IF_ERROR(out.Add(key, value));
   // A client of version 0.1.0 may have deleted a contained snapshot and its versions meanwhile.
   ASSIGN_OR_RETURN(catalog, ReadCatalogWith(site.client, range));
+  *catalog.mutable_hold() = held.hold();
   if (incremental)
     RETURN_IF_ERROR(
         WriteCatalogAndSettings(CatalogOfBackup(catalog, range.to), settings, site.client.context().fs, out));

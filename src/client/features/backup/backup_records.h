@@ -10,6 +10,8 @@ inline constexpr auto kSettingsKind = static_cast<meta::KeyKind>('m');
 
 // Returns the settings that a backup records now, with the fields from the super block and without secrets.
 Result<proto::BackupSettings> CurrentSettings(const BackupSite& site);
+// Returns the catalog with the current holds of forks.
+Result<proto::SnapshotCatalog> WithHolds(client::SnapshotClient& client, proto::SnapshotCatalog catalog);
 // Returns the catalog that the backup of the snapshot `backup` contains.
 proto::SnapshotCatalog CatalogOfBackup(const proto::SnapshotCatalog& catalog, SnapshotId backup);
 

@@ -64,6 +64,7 @@ struct VerifiedBackup {
 // Like BackupReader::Verify, but also looks for the objects in imported buckets. Fails like
 // BackupReader::Open.
 Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets, uint64_t id,
-                                    const BackupKeys& keys, const BackupProgress& progress);
+                                    const BackupKeys& keys, const BackupProgress& progress,
+                                    const ForkFilter& with_fork = nullptr);
 
 }  // namespace curvefs::fs

@@ -140,7 +140,7 @@ void Peers::Send(const PeerPtr& peer, CacheRequest request, Done done) {
     peer->received = 0;
   }
   request.set_ticket(peer->info.ticket());
-  request.set_subdir(subdir_);
+  request.set_subdir(peer->info.subdir().empty() ? subdir_ : peer->info.subdir());
   const auto call = peer->calls.insert(peer->used = loop_.clock().Steady());
   const auto finish = [this, peer, call, done = std::move(done)](Result<BufferSlice> payload) {
     Duration latency = loop_.clock().Steady() - *call;

@@ -49,7 +49,7 @@ bool TenantCheck::IsInside(InodeId dir, const std::string& subdir) {
     }
     if (const auto found = verdicts_.find({dir, subdir}); found != verdicts_.end()) return found->second;
   }
-  const Result<InodeId> top = fs::ResolveDirectory(meta_, kRootInode, subdir);
+  const Result<InodeId> top = fs::ResolveDirectory(meta_, meta_.fs_root(), subdir);
   if (!top) return false;
   InodeId at = dir;
   for (int depth = 0; at && at != *top && at != kRootInode && depth < kMaxDepth; ++depth) {

@@ -302,7 +302,7 @@ Result<meta::CloneReply> SnapshotMeta::Run(const meta::CloneRangeOp& op) {
 InodeId SnapshotMeta::ViewAt(InodeId parent, std::string_view name) const {
   if (parent != root_) return {};
   if (name == kSnapshotsName) return kSnapshotsDirectory;
-  return name == kTrashName && parent == kRootInode ? kTrashDirectory : InodeId();
+  return name == kTrashName && parent == live_.root() && shows_whole_fs() ? kTrashDirectory : InodeId();
 }
 
 Result<meta::AnyReply> SnapshotMeta::ExecuteAny(const meta::AnyOp& any) {

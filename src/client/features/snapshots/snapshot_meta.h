@@ -52,6 +52,8 @@ class SnapshotMeta final : public MetaClient {
   // Returns the directory with the real id `dir` as it was in the snapshot, without presenting its ids.
   // Returns kNotFound if it did not exist, or was outside the mounted directory or `below`.
   Result<meta::Inode> FindDirectory(SnapshotId snapshot, InodeId dir, InodeId below = {});
+  // Returns whether neither an option nor a token restricts the mount to a directory.
+  bool shows_whole_fs() const { return live_.root() == live_.fs_root() && !client_.confined(); }
   // Has the proofs for the inodes that this object and its copies have reached.
   SnapshotReader& reader() { return *reader_; }
 
@@ -73,6 +75,7 @@ class SnapshotMeta final : public MetaClient {
   FsId fs() const override { return live_.fs(); }
   FsId object_fs() const override { return live_.object_fs(); }
   InodeId root() const override { return root_; }
+  InodeId fs_root() const override { return live_.fs_root(); }
   std::vector<PartitionId> KnownPartitions(bool refresh) override { return live_.KnownPartitions(refresh); }
   Result<meta::AnyReply> ExecuteAny(const meta::AnyOp& op) override;
   Result<meta::Inode> CreateIn(PartitionId partition, const meta::CreateOp& op) override {

@@ -163,6 +163,18 @@ Result<SnapshotCatalog> ReadCatalog(SnapshotClient& client, InodeId dir) {
   return catalog;
 }
 
+Result<std::vector<proto::SnapshotHold>> ReadHolds(SnapshotClient& client, PartitionId partition) {
+  std::vector<proto::SnapshotHold> holds;
+  const Status s =
+      ForEachRecord(client, SnapshotId(), partition, meta::KeyKind::kHold, [&](auto, std::string_view value) {
+        return holds.emplace_back().ParseFromString(std::string(value))
+                   ? Status()
+                   : Status(Code::kCorrupt, "the hold of a fork is malformed");
+      });
+  if (s.code() != Code::kInvalid) RETURN_IF_ERROR(s);
+  return holds;
+}
+
 Result<Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name) {
   ASSIGN_OR_RETURN(const SnapshotCatalog catalog, ReadCatalog(client));
   for (const Snapshot& snapshot : catalog.snapshot()) {

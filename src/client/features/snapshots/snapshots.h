@@ -28,6 +28,8 @@ Status CheckSnapshotName(std::string_view name);
 Result<proto::SnapshotCatalog> ReadCatalog(SnapshotClient& client, InodeId dir = {});
 // Returns the visible snapshot with this name, or kNotFound.
 Result<proto::Snapshot> FindSnapshot(SnapshotClient& client, std::string_view name);
+// Returns the current holds of a partition. A metaserver of version 0.1.0 has none.
+Result<std::vector<proto::SnapshotHold>> ReadHolds(SnapshotClient& client, PartitionId partition);
 // Applies `change`, again if another client was faster. If `change` fails, nothing is written.
 Status UpdateCatalog(SnapshotClient& client, const std::function<Status(proto::SnapshotCatalog&)>& change);
 

@@ -8,6 +8,7 @@
 #include "client/data/parallel_loop.h"
 #include "client/features/snapshots/snapshots.h"
 #include "meta/model/delegation.h"
+#include "meta/model/forks.h"
 #include "meta/model/snapshot_retention.h"
 
 namespace curvefs::client {
@@ -98,7 +99,24 @@ class Sweeper {
     };
     for (const PartitionId id : partitions)
       RETURN_IF_ERROR(ForEachVersion(client_, id, add_if_contained, KeyKind::kDirectoryCatalog));
+    // A fork holds its snapshot before it checks that a catalog still has it, so the holds are read last.
+    for (const PartitionId id : partitions) {
+      ASSIGN_OR_RETURN(const auto holds, ReadHolds(client_, id));
+      for (const proto::SnapshotHold& hold : holds) {
+        is_fork_ |= hold.root_inode_id() == 0;
+        if (hold.root_inode_id() == 0) continue;
+        proto::SnapshotCatalog held;
+        held.add_snapshot()->set_id(hold.snapshot_id());
+        add(InodeId(hold.root_inode_id()), held);
+      }
+    }
     return {};
+  }
+
+  // Returns true for a snapshot of the whole file system that has outlived its entry because of a fork.
+  bool IsUnlisted(SnapshotId id) const {
+    return std::ranges::count(catalog_.snapshot(), id.value, &proto::Snapshot::id) == 0 &&
+           (id != meta::kForkStart || !is_fork_);
   }
 
   // A snapshot with an id above the partition's highest one may still be captured there.
@@ -113,7 +131,8 @@ class Sweeper {
           ASSIGN_OR_RETURN(const meta::SnapshotMarker marker, meta::DecodeMarker(key.snapshot, value));
           if (!marker.id) {
             partition.last = std::min(marker.highest, SnapshotId(catalog_.last_id()));
-          } else if (marker.is_cut && marker.id <= partition.last && !used_cuts_.contains(marker.id)) {
+          } else if (marker.id <= partition.last && !used_cuts_.contains(marker.id) &&
+                     (marker.is_cut || IsUnlisted(marker.id))) {
             unused.emplace_back(raw);
           } else {
             partition.markers.push_back(
@@ -296,6 +315,7 @@ class Sweeper {
   std::map<PartitionId, meta::SnapshotRetention::Partition> partitions_;
   absl::flat_hash_set<SnapshotId> used_cuts_;
   absl::flat_hash_set<std::pair<PartitionId, ObjectId>> retained_objects_;
+  bool is_fork_ = false;
   bool postponed_ = false;  // An unneeded version remains.
 };
 

@@ -64,7 +64,7 @@ Status TrashIndex::Load(const std::function<bool()>& cancelled) {
     if (entry.inode.is_dir()) deleted_directories_[entry.inode.id] = entry;
     if (entry.visible) {
       if (entry.path == path_ || entry.path.starts_with(path_ + "/")) entries_.push_back(std::move(entry));
-    } else if (!user_ && path_.empty() && meta_.root() == kRootInode) {
+    } else if (!user_ && path_.empty() && meta_.root() == meta_.fs_root()) {
       pathless_.push_back(entry.id());
     } else {
       for (InodeId at = entry.tombstone.parent;

@@ -94,7 +94,7 @@ Result<meta::Inode> TrashView::Read(const meta::GetInodeOp& op) {
     return Present(entry);
   }
   // In a cluster, a user must not gain access to what all users delete by mounting.
-  ASSIGN_OR_RETURN(const meta::Inode root, live_.GetInode(kRootInode));
+  ASSIGN_OR_RETURN(const meta::Inode root, live_.GetInode(live_.root()));
   const Timestamp now = Clock::System().Wall();  // A new mtime makes the kernel drop its cached listing.
   return meta::Inode{.id = op.inode,
                      .mode = S_IFDIR | 0700,
@@ -103,7 +103,7 @@ Result<meta::Inode> TrashView::Read(const meta::GetInodeOp& op) {
                      .atime = now,
                      .mtime = now,
                      .ctime = now,
-                     .parent = op.inode == kTrashDirectory ? kRootInode : kTrashDirectory};
+                     .parent = op.inode == kTrashDirectory ? live_.root() : kTrashDirectory};
 }
 
 Result<meta::Inode> TrashView::Read(const meta::LookupOp& op) {

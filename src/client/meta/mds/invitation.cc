@@ -2,6 +2,7 @@
 
 #include <absl/strings/ascii.h>
 #include <absl/strings/escaping.h>
+#include <absl/strings/str_join.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@
 #include "common/base/private_path.h"
 #include "common/net/authority.h"
 #include "common/net/token.h"
+#include "meta/proto/topology.pb.h"
 
 namespace curvefs::client {
 namespace {
@@ -97,6 +99,25 @@ std::string Invitation::ToString() const {
                             absl::HexStringToBytes(authority.substr(net::kAuthorityPrefix.size()));
   return fmt::format("{}{}@{}{}{}", kInvitationScheme, absl::WebSafeBase64Escape(bytes), servers,
                      fs.empty() ? "" : "/", fs);
+}
+
+Result<Invitation> NewInvitation(MdsClient& mds, const net::TlsFiles& tls) {
+  ASSIGN_OR_RETURN(const auto topology, mds.Call<proto::ListTopologyResponse>("TopologyService/ListTopology",
+                                                                              proto::ListTopologyRequest()));
+  std::vector<std::string> addresses;
+  for (const proto::Host& host : topology.host()) {
+    if (host.role() != proto::Host::METASERVER) addresses.push_back(host.address());
+  }
+  if (addresses.empty())
+    return Fail(Code::kNotSupported,
+                "invitations need a cluster that was created with 'curvefs server init'; use "
+                "'curvefs fs token create' instead");
+  if (!tls.given())
+    return Fail(Code::kNotSupported,
+                "invitations need TLS; create a cluster with 'curvefs cluster up --tls'");
+  ASSIGN_OR_RETURN(const std::string roots, Disk::Posix().ReadWholeFile(tls.ca));
+  return Invitation{.authority = net::Authority::FingerprintOf(roots),
+                    .servers = absl::StrJoin(addresses, ",")};
 }
 
 bool IsInvitationSource(const std::string& source) {

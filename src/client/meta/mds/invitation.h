@@ -33,6 +33,11 @@ struct Invitation {
   std::string fs;         // Empty unless the kind is kFileSystem.
 };
 
+class MdsClient;
+// Returns an invitation with the addresses and the authority of the cluster, to which the caller adds the
+// secret. Returns kNotSupported if the cluster has no TLS, or if its servers are run separately.
+Result<Invitation> NewInvitation(MdsClient& mds, const net::TlsFiles& tls);
+
 // Returns true if `source` is an invitation or a regular file. The source of a mount is otherwise a URL or a
 // directory.
 bool IsInvitationSource(const std::string& source);

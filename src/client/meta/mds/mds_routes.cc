@@ -56,9 +56,11 @@ Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs) {
   return RoutesOf(partitions, topology);
 }
 
-Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs) {
+Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs, InodeId inode) {
   ASSIGN_OR_RETURN(Routes routes, FindRoutes(mds, fs));
-  const auto root = std::ranges::find(routes.partitions, PartitionId(0), &Routes::Partition::id);
+  const auto root = std::ranges::find(routes.partitions, PartitionOf(inode), &Routes::Partition::id);
+  if (root == routes.partitions.end())
+    return Fail(Code::kUnavailable, "the partition of the root directory is not ready");
   return CopysetRoute{.copyset = root->copyset, .servers = std::move(routes.copysets[root->copyset])};
 }
 

@@ -43,6 +43,6 @@ Result<Routes> RoutesOf(const proto::ListPartitionResponse& partitions,
 Result<Routes> FindRoutes(MdsClient& mds, uint32_t fs);
 
 // Returns the route of partition 0, which holds the root.
-Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs);
+Result<CopysetRoute> FindRoot(MdsClient& mds, uint32_t fs, InodeId inode = kRootInode);
 
 }  // namespace curvefs::client

@@ -130,6 +130,7 @@ Result<proto::MountFsResponse> MdsSession::MountOnce() {
   request.set_host(options_.host);
   request.set_mount_dir(options_.mount_dir);
   request.set_client_uuid(options_.client);
+  request.set_knows_forks(true);
   request.set_client_id(options_.client_id);
   request.set_token(options_.token);
   auto mounted = mds_->Call<proto::MountFsResponse>("MdsService/MountFs", request);

@@ -79,6 +79,7 @@ void FillAccess(const State& state, uint32_t id, proto::AccessRules* rules) {
   auto* out = rules->add_fs();
   out->set_fs_id(id);
   out->set_fs_uuid(fs->uuid());
+  out->set_is_fork(fs->has_fork());
   const auto add = [&](const proto::FsToken& t) {
     if (t.single_use()) return;
     auto* token = out->add_token();

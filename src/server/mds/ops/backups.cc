@@ -34,6 +34,9 @@ Status SetReplica(const OpContext& context, const proto::UpdateReplicaRequest& r
 Status CheckNoWriters(const State& state, const OpContext& context, const proto::FsInfo& fs) {
   if (fs.has_volume())
     return {Code::kNotSupported, "a file system on a volume cannot move; restore it from its replica"};
+  if (!ForksOf(state, fs).empty())
+    return {Code::kNotSupported,
+            "a file system with forks cannot move; delete them, or restore the family from its replica"};
   if (const size_t mounts = state.Count<proto::Mountpoint>(MountPrefix(fs.fs_id())); mounts > 0)
     return {
         Code::kBusy,
@@ -68,6 +71,7 @@ Status CheckNotInTransit(const proto::FsInfo& fs) {
 Status UpdateReplica(StateTxn& txn, OpContext& context, const proto::UpdateReplicaRequest& request) {
   using Request = proto::UpdateReplicaRequest;
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
+  RETURN_IF_ERROR(CheckNotFork(txn.state(), *found, "replica"));
   proto::FsInfo fs = *found;
   const Request::Action action = request.action();
   if (action != Request::SET && (!fs.has_replica() || fs.replica().id() != request.replica().id())) {
@@ -102,7 +106,13 @@ Status GetBackupSettings(StateTxn& txn, OpContext& context, const proto::GetBack
                    CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   FillForMount(txn.state(), context, *fs, response->mutable_fs());
   response->mutable_fs()->clear_mountpoints();
-  if (token != nullptr && (token->read_only() || token->confined() || token->has_squash())) return {};
+  if (!IsUnrestricted(token)) return {};
+  if (fs->has_fork()) {
+    proto::ForkInfo::Private& info =
+        *(*response->mutable_fs()->mutable_fork() = fs->fork()).mutable_private_info();
+    info.clear_grant();
+    info.clear_secret();
+  }
   ForEachUserToken(txn.state(), request.fs_id(),
                    [&](const proto::FsToken& t) { *response->add_token() = t; });
   proto::UpdateRecoveryKeyRequest show;
@@ -114,7 +124,7 @@ Status GetBackupSettings(StateTxn& txn, OpContext& context, const proto::GetBack
 }
 
 uint64_t BackupSettingsDigest(const State& state, const proto::FsInfo& fs) {
-  std::string all = fs.SerializeAsString();
+  std::string all = WithFamilySettings(state, fs).SerializeAsString();
   ForEachUserToken(state, fs.fs_id(),
                    [&](const proto::FsToken& token) { all += std::to_string(token.token_id()) + ' '; });
   return Xxh3(all);

@@ -19,7 +19,28 @@ Result<proto::CacheMember> CheckMember(proto::CacheMember member, const std::str
     return Fail(Code::kInvalid, "the description of the cache group member is incomplete or too long");
   if (address.host.empty() || net::IsWildcardHost(address.host)) address.host = sender;
   member.set_address(address.ToString());
+  member.clear_subdir();
   return member;
+}
+
+// Returns the file systems whose members a client of `fs` may ask, each with the directory to which the
+// requests of a confined client are limited there.
+std::map<uint32_t, std::string> FindSharers(const State& state, const OpContext& context,
+                                            const proto::FsInfo& fs, const proto::FsToken* token) {
+  std::map<uint32_t, std::string> sharers;
+  std::string subdir = token != nullptr ? token->subdir() : "";
+  for (const proto::FsInfo* ancestor : LineageOf(state, fs)) {
+    sharers[ancestor->fs_id()] = subdir;
+    subdir = ancestor->fork().private_info().path() + (subdir == "/" ? "" : subdir);
+    if (subdir.empty()) subdir = "/";
+  }
+  const uint32_t family = FamilyOf(state, fs).fs_id();
+  for (const auto& [key, member] : context.cache_members) {
+    const proto::FsInfo* other =
+        token == nullptr || token->serves_cache() ? state.FindFs(key.first) : nullptr;
+    if (other != nullptr && other->fork().family_fs_id() == family) sharers.try_emplace(key.first);
+  }
+  return sharers;
 }
 
 }  // namespace
@@ -46,21 +67,26 @@ Status JoinCacheGroup(const State& state, OpContext& context, const proto::JoinC
 
   auto& members = context.cache_members;
   members.erase({id, request.session_id()});
-  for (auto it = members.lower_bound({id, 0}); it != members.end() && it->first.first == id;) {
-    const auto current = it++;
-    const auto& [group, member, expires_s] = current->second;
-    if (group != request.group()) continue;
-    const auto* other = state.Find<proto::Mountpoint>(MountKey(id, current->first.second));
-    const bool same_id = own && own->id() == member.id();
-    if (other == nullptr || (same_id && request.first()) || (expires_s != 0 && now_s >= expires_s) ||
-        (fs->require_token() && state.Find<proto::FsToken>(TokenKey(id, other->token_id())) == nullptr)) {
-      members.erase(current);
-      continue;
+  for (const auto& [sharer, subdir] : FindSharers(state, context, *fs, token)) {
+    for (auto it = members.lower_bound({sharer, 0}); it != members.end() && it->first.first == sharer;) {
+      const auto current = it++;
+      const auto& [group, member, expires_s] = current->second;
+      if (group != request.group()) continue;
+      const auto* other = state.Find<proto::Mountpoint>(MountKey(sharer, current->first.second));
+      const bool same_id = own && own->id() == member.id();
+      if (other == nullptr || (same_id && request.first() && sharer == id) ||
+          (expires_s != 0 && now_s >= expires_s) ||
+          (fs->require_token() &&
+           state.Find<proto::FsToken>(TokenKey(sharer, other->token_id())) == nullptr)) {
+        members.erase(current);
+        continue;
+      }
+      if (same_id) own->set_id(own->id() ^ own->incarnation());
+      proto::CacheMember& listed = *response->add_member() = member;
+      if (token == nullptr || !token->confined()) continue;
+      listed.set_ticket(std::string(HmacSha256(member.ticket(), subdir).view()));
+      if (sharer != id) listed.set_subdir(subdir);
     }
-    if (same_id) own->set_id(own->id() ^ own->incarnation());
-    proto::CacheMember& listed = *response->add_member() = member;
-    if (token != nullptr && token->confined())
-      listed.set_ticket(std::string(HmacSha256(member.ticket(), token->subdir()).view()));
   }
   response->set_partial(now_s - context.elected_s < kRejoinSeconds);
   if (!own) return {};

@@ -15,18 +15,6 @@ namespace {
 
 constexpr size_t kMaxMountsPerSubtreeToken = 1'000;
 
-Status CheckName(const std::string& name) {
-  if (name.empty() || name.size() > kMaxFsName)
-    return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
-  if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is not a valid file system name"};
-  for (char c : name) {
-    const bool ok = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
-                    c == '_' || c == '.';
-    if (!ok) return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
-  }
-  return {};
-}
-
 Status CheckTrash(uint64_t seconds) {
   if (seconds <= kMaxTrashSeconds) return {};
   return {Code::kInvalid, "the trash retention must be at most 3650 days"};
@@ -34,7 +22,11 @@ Status CheckTrash(uint64_t seconds) {
 
 // Copies a file system's record for a reply. Adds its mounts and write-back caches, and removes its secrets.
 void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
-  *out = fs;
+  *out = WithFamilySettings(state, fs);
+  if (out->has_fork()) {
+    out->mutable_fork()->clear_private_info();
+    out->clear_recovery_key();
+  }
   if (out->has_codes()) out->mutable_codes()->clear_wrapped_key();
   if (out->has_volume()) out->mutable_volume()->clear_password();
   if (out->has_s3_keys()) out->mutable_s3_keys()->clear_sealed();
@@ -44,12 +36,15 @@ void Fill(const State& state, const proto::FsInfo& fs, proto::FsInfo* out) {
   if (out->has_recovery_key()) out->mutable_recovery_key()->clear_secret();
   state.ForEach<proto::Mountpoint>(MountPrefix(fs.fs_id()),
                                    [&](const auto& mount) { *out->add_mountpoints() = mount; });
-  state.ForEach<proto::WritebackCacheInfo>(CacheKey(fs.fs_id(), ""), [&](const auto& cache) {
-    proto::WritebackCacheInfo* shown = out->add_writeback_cache();
-    *shown = cache;
-    shown->set_of_subtree(!cache.subdir().empty());
-    shown->clear_subdir();
-  });
+  // A fork may have inherited files whose data is still in the cache of an ancestor's mount.
+  for (const proto::FsInfo* owner : LineageOf(state, fs)) {
+    state.ForEach<proto::WritebackCacheInfo>(CacheKey(owner->fs_id(), ""), [&](const auto& cache) {
+      proto::WritebackCacheInfo* shown = out->add_writeback_cache();
+      *shown = cache;
+      shown->set_of_subtree(!cache.subdir().empty());
+      shown->clear_subdir();
+    });
+  }
   out->set_mount_num(static_cast<uint32_t>(out->mountpoints_size()));
 }
 
@@ -136,8 +131,8 @@ Status Superseded(const std::string& name) {
 
 void FillForMount(const State& state, const OpContext& context, const proto::FsInfo& fs, proto::FsInfo* out) {
   Fill(state, fs, out);
-  FillMaintenance(context, out);
-  if (fs.has_codes()) *out->mutable_codes() = fs.codes();
+  FillStatus(context, out);
+  if (fs.has_codes()) *out->mutable_codes() = FamilyOf(state, fs).codes();
   if (fs.has_volume()) *out->mutable_volume() = fs.volume();
 }
 
@@ -179,9 +174,58 @@ Status CheckComplete(const proto::FsInfo& fs) {
                            "' with its options, or delete the file system"};
 }
 
+Status CheckFsName(const std::string& name) {
+  if (name.empty() || name.size() > kMaxFsName)
+    return {Code::kInvalid, "a file system name must have 1 to 255 bytes"};
+  if (name == "." || name == "..") return {Code::kInvalid, "'" + name + "' is not a valid file system name"};
+  for (char c : name) {
+    const bool ok = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
+                    c == '_' || c == '.';
+    if (!ok) return {Code::kInvalid, "a file system name may contain only letters, digits, '-', '_' and '.'"};
+  }
+  return {};
+}
+
+Status CheckFsIsNew(const State& state, const std::string& name, const std::string& uuid) {
+  if (FindFs(state, name) != nullptr) return {Code::kExists, "file system '" + name + "' already exists"};
+  // Metaservers may still hold the access rules of the deleted file system.
+  if (state.ValueOf(FsTombstone(uuid)) != 0)
+    return {Code::kExists, "the uuid " + uuid + " belonged to a deleted file system; use a new one"};
+  if (FindDeletedFsWithData(state, name) != nullptr)
+    return {Code::kExists,
+            fmt::format("the data of an earlier file system '{0}' is still being deleted; if the deletion "
+                        "was interrupted, resume it with 'curvefs fs delete {0} --yes --data'",
+                        name)};
+  for (const auto& [key, other] : state.All<proto::FsInfo>()) {
+    if (!uuid.empty() && other.uuid() == uuid)
+      return {Code::kExists,
+              fmt::format("the uuid {} already identifies file system '{}' and its data; omit it to get "
+                          "a new one",
+                          uuid, other.fs_name())};
+  }
+  return {};
+}
+
+Status CheckDeletable(const State& state, const proto::FsInfo& fs) {
+  constexpr size_t kMaxListed = 10;
+  if (const size_t mounts = state.Count<proto::Mountpoint>(MountPrefix(fs.fs_id())); mounts > 0)
+    return {Code::kBusy, fmt::format("file system '{0}' is mounted {1} times; unmount it first ('curvefs fs "
+                                     "info {0}' lists the mounts)",
+                                     fs.fs_name(), mounts)};
+  std::string names;
+  for (size_t listed = 0; const proto::FsInfo* fork : ForksOf(state, fs)) {
+    if (++listed <= kMaxListed + 1)
+      names += (listed > 1 ? ", " : "") + (listed > kMaxListed ? "..." : fork->fs_name());
+  }
+  if (names.empty()) return {};
+  return {Code::kNotEmpty,
+          fmt::format("file system '{}' has forks ({}); delete them first with 'curvefs fork delete'",
+                      fs.fs_name(), names)};
+}
+
 Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest& request,
                 proto::CreateFsResponse* response) {
-  RETURN_IF_ERROR(CheckName(request.fs_name()));
+  RETURN_IF_ERROR(CheckFsName(request.fs_name()));
   if (request.storage_case() == proto::CreateFsRequest::STORAGE_NOT_SET)
     return {Code::kInvalid, "a file system needs a data store; specify one with --data"};
   ASSIGN_OR_RETURN(const Layout layout, Layout::Make(request.block_size(), request.chunk_size()));
@@ -198,22 +242,7 @@ Status CreateFs(StateTxn& txn, OpContext& context, const proto::CreateFsRequest&
     if (!fs->incomplete()) return Superseded(request.fs_name());
     RemoveIncomplete(txn, *fs);
   }
-  // Metaservers may still hold the access rules of the deleted file system.
-  if (txn.state().ValueOf(FsTombstone(request.uuid())) != 0)
-    return {Code::kExists,
-            "the uuid " + request.uuid() + " belonged to a deleted file system; use a new one"};
-  if (FindDeletedFsWithData(txn.state(), request.fs_name()) != nullptr)
-    return {Code::kExists,
-            fmt::format("the data of an earlier file system '{0}' is still being deleted; if the deletion "
-                        "was interrupted, resume it with 'curvefs fs delete {0} --yes --data'",
-                        request.fs_name())};
-  for (const auto& [key, other] : txn.state().All<proto::FsInfo>()) {
-    if (!request.uuid().empty() && other.uuid() == request.uuid())
-      return {Code::kExists,
-              fmt::format("the uuid {} already identifies file system '{}' and its data; omit it to get "
-                          "a new one",
-                          request.uuid(), other.fs_name())};
-  }
+  RETURN_IF_ERROR(CheckFsIsNew(txn.state(), request.fs_name(), request.uuid()));
   proto::FsInfo fs;
   fs.set_fs_id(static_cast<uint32_t>(txn.NextIds(kFsIds)));
   fs.set_fs_name(request.fs_name());
@@ -277,6 +306,9 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   ASSIGN_OR_RETURN(const proto::FsInfo* fs, GetFsByName(txn.state(), request.fs_name()));
   RETURN_IF_ERROR(CheckComplete(*fs));
   RETURN_IF_ERROR(CheckNotInTransit(*fs));
+  // Its `gc` would delete the objects of the forks.
+  if ((fs->has_fork() || fs->was_forked()) && !request.knows_forks())
+    return {Code::kUnsupportedVersion, "the file system is a fork or has been forked; use a newer curvefs"};
   if (request.host().empty() || request.mount_dir().empty() ||
       request.host().size() + request.mount_dir().size() + request.client_uuid().size() > kMaxText)
     return {Code::kInvalid, "the host name or mount point of the mount is missing or too long"};
@@ -293,7 +325,9 @@ Status MountFs(StateTxn& txn, OpContext& context, const proto::MountFsRequest& r
   response->set_serves_cache(token == nullptr || token->serves_cache());
   response->set_confined(token != nullptr && token->confined());
   if (token != nullptr && token->has_squash()) *response->mutable_squash() = token->squash();
-  if (fs->has_s3()) FillS3Keys(context, *fs, response);
+  if (fs->has_s3())
+    FillS3Keys(context, FamilyOf(txn.state(), *fs),
+               response->read_only() || fs->fork().private_info().read_only_keys(), response);
   const uint32_t token_id = token == nullptr ? 0 : token->token_id();
   const proto::Mountpoint* existing = nullptr;
   size_t mounts = 0, own_mounts = 0;
@@ -416,6 +450,7 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
           fmt::format("file system '{0}' has no pending uploads in cache '{1}'; see 'curvefs fs info {0}'",
                       request.fs_name(), id)};
   }
+  if (request.has_s3() || request.has_codes()) RETURN_IF_ERROR(CheckNotFork(txn.state(), fs, "data store"));
   if (request.has_s3()) RETURN_IF_ERROR(ChangeS3Endpoint(request.s3(), &fs));
   if (request.volume_size() != 0) RETURN_IF_ERROR(GrowVolume(request.volume_size(), &fs));
   if (request.has_codes() && request.codes().wrapped_key() != fs.codes().wrapped_key()) {
@@ -436,7 +471,7 @@ Status UpdateFsInfo(StateTxn& txn, const proto::UpdateFsInfoRequest& request,
   }
   if (request.creation_finished() && !fs.incomplete()) fs.clear_creation_attempt();
   Fill(txn.state(), fs, response->mutable_fs());
-  if (fs.has_codes()) *response->mutable_fs()->mutable_codes() = fs.codes();
+  if (fs.has_codes()) *response->mutable_fs()->mutable_codes() = FamilyOf(txn.state(), fs).codes();
   txn.Put(std::move(fs));
   return {};
 }
@@ -450,10 +485,10 @@ Status DeleteFsInfo(StateTxn& txn, const proto::DeleteFsInfoRequest& request) {
       (request.attempt() != 0 && found->creation_attempt() != request.attempt()))
     return {Code::kNotFound,
             "file system '" + request.fs_name() + "' has been replaced by another one with the same name"};
-  if (const size_t mounts = txn.state().Count<proto::Mountpoint>(MountPrefix(found->fs_id())); mounts > 0)
-    return {Code::kBusy, fmt::format("file system '{0}' is mounted {1} times; unmount it first ('curvefs fs "
-                                     "info {0}' lists the mounts)",
-                                     request.fs_name(), mounts)};
+  if (found->has_fork())
+    return {Code::kInvalid,
+            fmt::format("'{0}' is a fork; delete it with 'curvefs fork delete {0}'", found->fs_name())};
+  RETURN_IF_ERROR(CheckDeletable(txn.state(), *found));
   proto::FsInfo fs = *found;
   fs.set_state(proto::FS_DELETING);
   fs.set_data_left(request.data_left());
@@ -484,6 +519,7 @@ Status AllocateS3Chunk(StateTxn& txn, OpContext& context, const proto::AllocateS
       context.reports);  // Checked here because a rollback does not restore context.next_object_id.
   const auto* fs = txn.state().FindFs(request.fs_id());
   if (fs == nullptr) return FsNotFound(request.fs_id());
+  if (fs->has_fork()) return {Code::kNotSupported, "a fork gets its object ids from AllocateObjectIds"};
   ASSIGN_OR_RETURN(const proto::FsToken* token,
                    CheckToken(txn.state(), *fs, request.token(), context.now_s()));
   if (token != nullptr && token->read_only())

@@ -112,6 +112,7 @@ Status AdoptReplicaKeys(const OpContext& context, proto::FsInfo* fs) {
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*) {
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
+  RETURN_IF_ERROR(CheckNotFork(txn.state(), *found, "credentials"));
   if (!found->has_s3())
     return {Code::kInvalid, "file system '" + request.fs_name() + "' does not store its data in S3"};
   if (request.read_only() && request.maintenance())
@@ -134,8 +135,9 @@ Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysReques
   return {};
 }
 
-void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountFsResponse* response) {
-  auto keys = OpenS3Keys(context, fs, response->read_only());
+void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only,
+                proto::MountFsResponse* response) {
+  auto keys = OpenS3Keys(context, fs, read_only);
   if (!keys) return response->set_no_s3_keys_reason(keys.error().message());
   *response->mutable_s3_keys() = *std::move(keys);
 }
@@ -143,6 +145,15 @@ void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountF
 Status UpdateRecoveryKey(StateTxn& txn, OpContext& context, const proto::UpdateRecoveryKeyRequest& request,
                          proto::UpdateRecoveryKeyResponse* response) {
   ASSIGN_OR_RETURN(const proto::FsInfo* found, GetFsByName(txn.state(), request.fs_name()));
+  if (found->has_fork() && found->require_token()) {
+    if (!request.new_key().empty() || !request.saved_key().empty())
+      return CheckNotFork(txn.state(), *found, "recovery key");
+    proto::UpdateRecoveryKeyRequest of_family;
+    of_family.set_fs_name(FamilyOf(txn.state(), *found).fs_name());
+    RETURN_IF_ERROR(UpdateRecoveryKey(txn, context, of_family, response));
+    response->set_key(net::RecoveryKeyOfFork(response->key(), found->fork().tag()));
+    return {};
+  }
   if (!found->require_token() || (found->has_volume() && !found->has_replica()))
     return {Code::kNotSupported,
             fmt::format("file system '{}' has no recovery key, because {}", request.fs_name(),

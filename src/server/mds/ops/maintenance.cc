@@ -151,12 +151,17 @@ void RemoveSome(StateTxn& txn, const std::string& prefix) {
   for (const Row& row : rows) txn.Remove(row);
 }
 
+// Whether the record of a deleted file system must remain. The objects of a fork go with those of its family.
+bool AwaitsObjects(const State& state, const proto::FsInfo& fs) {
+  return fs.data_left() && (!fs.has_fork() || FamilyOf(state, fs).state() != proto::FS_DELETING);
+}
+
 }  // namespace
 
 std::vector<std::pair<uint32_t, uint32_t>> PartitionsNeeded(const State& state) {
   std::vector<std::pair<uint32_t, uint32_t>> needed;
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
-    if (fs.state() != proto::FS_INITED) continue;
+    if (fs.state() != proto::FS_INITED || fs.has_fork()) continue;
     uint32_t open = 0, all = 0;
     state.ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()), [&](const proto::Partition& partition) {
       ++all;
@@ -216,7 +221,7 @@ std::vector<uint32_t> FileSystemsToPurge(const State& state) {
   for (const auto& [key, fs] : state.All<proto::FsInfo>()) {
     if (fs.state() != proto::FS_DELETING) continue;
     // The partition counter is the last row to be removed before the file system's own record.
-    if (!fs.data_left() || state.ValueOf(PartitionIds(fs.fs_id())) != 0) ids.push_back(fs.fs_id());
+    if (!AwaitsObjects(state, fs) || state.ValueOf(PartitionIds(fs.fs_id())) != 0) ids.push_back(fs.fs_id());
   }
   return ids;
 }
@@ -231,15 +236,18 @@ Status PurgeFs(StateTxn& txn, uint32_t id) {
     if (partitions.size() < kMaxRowsPerTxn) partitions.push_back(partition);
   });
   for (const auto& partition : partitions) {
-    if (IsSharedCopyset(txn.state(), partition.copyset_id()))
+    if (!fs.has_fork() && IsSharedCopyset(txn.state(), partition.copyset_id()))
       SkipIds(txn, TenantTombstone(partition.copyset_id(), id, fs.uuid()), 1);
     txn.Remove(partition);
   }
   if (partitions.size() == kMaxRowsPerTxn) return {};
   // Next, delete its copysets, except those that hold partitions of another file system.
   std::set<uint32_t> used;
-  for (const auto& [key, partition] : txn.state().All<proto::Partition>())
-    used.insert(partition.copyset_id());
+  for (const auto& [key, partition] : txn.state().All<proto::Partition>()) {
+    const proto::FsInfo* owner = txn.state().FindFs(partition.fs_id());
+    if (owner == nullptr || !owner->has_fork())
+      used.insert(partition.copyset_id());  // Its forks are being deleted too.
+  }
   std::vector<proto::Copyset> copysets;
   for (const auto& [key, copyset] : txn.state().All<proto::Copyset>()) {
     if (copyset.fs_id() != id || used.contains(copyset.copyset_id())) continue;
@@ -253,9 +261,9 @@ Status PurgeFs(StateTxn& txn, uint32_t id) {
   if (txn.size() + 2 >= kMaxRowsPerTxn) return {};
   if (const auto* counter = txn.state().Find<proto::Counter>(CounterKey(PartitionIds(id))))
     txn.Remove(*counter);
-  if (fs.data_left()) return {};
+  if (AwaitsObjects(txn.state(), fs)) return {};
   // Lets metaservers drop its access rules.
-  if (fs.require_token()) SkipIds(txn, FsTombstone(fs.uuid()), 1);
+  if (fs.require_token() && !fs.has_fork()) SkipIds(txn, FsTombstone(fs.uuid()), 1);
   txn.Remove(fs);
   return {};
 }

@@ -82,6 +82,9 @@ struct OpContext {
     int64_t seen_s = 0;
   };
   std::map<std::string, HostContact> hosts;
+  std::set<uint32_t> without_forks;  // Metaservers that run version 0.1.0.
+  // The last report of each fork, by file system id and copyset id.
+  std::map<std::pair<uint32_t, uint32_t>, proto::FsUsage> fork_usage;
   int64_t elected_s = 0;  // A result of now_s.
   // Reports something that the cluster did or noticed on its own, for the event log.
   EventSink record_event = [](std::string_view, std::string, bool) {};
@@ -129,13 +132,42 @@ Status CheckComplete(const proto::FsInfo& fs);
 // rejects all writes once its database reaches 2 GiB.
 Status CheckRate(OpContext& context, const proto::Mountpoint& mount, size_t rows, size_t bytes);
 
+// Returns kInvalid unless a file system may have this name.
+Status CheckFsName(const std::string& name);
+// Returns kExists if the name or the uuid is in use or reserved.
+Status CheckFsIsNew(const State& state, const std::string& name, const std::string& uuid);
+// Returns kBusy if the file system is mounted, and kNotEmpty if it has forks.
+Status CheckDeletable(const State& state, const proto::FsInfo& fs);
+
+// ---- Forks (forks.cc)
+
+Status CreateFork(StateTxn& txn, OpContext& context, const proto::CreateForkRequest& request,
+                  proto::CreateForkResponse* response);
+Status DeleteFork(StateTxn& txn, const OpContext& context, const proto::DeleteForkRequest& request,
+                  bool administrator);
+// Deletes a new fork that a metaserver has rejected for good.
+Status AbandonFork(StateTxn& txn, uint32_t fs, const Status& reason);
+// Deletes some forks that have expired, and revokes some tokens whose creators' tokens have been revoked.
+Status ExpireForks(StateTxn& txn, OpContext& context);
+// Returns the first file system of the family of `fs`, which has the data store and its keys.
+const proto::FsInfo& FamilyOf(const State& state, const proto::FsInfo& fs);
+// Returns `fs`, followed by its base and that one's ancestors.
+std::vector<const proto::FsInfo*> LineageOf(const State& state, const proto::FsInfo& fs);
+// Returns the forks whose base is `fs`, except those that are being deleted.
+std::vector<const proto::FsInfo*> ForksOf(const State& state, const proto::FsInfo& fs);
+// Returns the record of `fs`, with the settings that it shares with its family.
+proto::FsInfo WithFamilySettings(const State& state, const proto::FsInfo& fs);
+// Returns kInvalid for a fork. `setting` is what it shares with its family, such as "replica".
+Status CheckNotFork(const State& state, const proto::FsInfo& fs, std::string_view setting);
+
 // ---- S3 credentials and recovery keys (keys.cc)
 
 Status SetS3Keys(StateTxn& txn, OpContext& context, const proto::SetS3KeysRequest& request,
                  proto::SetS3KeysResponse*);
 // Adds the read-only or read-write credentials to the response for an admitted mount, or the reason why there
 // are none.
-void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, proto::MountFsResponse* response);
+void FillS3Keys(const OpContext& context, const proto::FsInfo& fs, bool read_only,
+                proto::MountFsResponse* response);
 
 // Returns the credentials for a maintenance service, or the reason why there are none.
 Result<proto::S3Keys> OpenMaintenanceKeys(const OpContext& context, const proto::FsInfo& fs);
@@ -187,8 +219,9 @@ inline constexpr std::string_view kServiceTokenComment = "curvefs maintenance se
 
 Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMaintenanceRequest& request,
                         proto::ClaimMaintenanceResponse* response);
-// Sets FsInfo.maintenance in a response.
-void FillMaintenance(const OpContext& context, proto::FsInfo* fs);
+// Sets the fields of a response that only the leader's memory has: FsInfo.maintenance, and the size of a
+// fork.
+void FillStatus(const OpContext& context, proto::FsInfo* fs);
 
 // ---- The event log and evictions (monitor.cc)
 
@@ -209,6 +242,10 @@ Status RevokeFsToken(StateTxn& txn, const proto::RevokeFsTokenRequest& request);
 // expired.
 Result<const proto::FsToken*> CheckToken(const State& state, const proto::FsInfo& fs,
                                          const std::string& token, int64_t now_s);
+// Returns whether the result of CheckToken allows everything.
+inline bool IsUnrestricted(const proto::FsToken* token) {
+  return token == nullptr || (!token->read_only() && !token->confined() && !token->has_squash());
+}
 // Returns kNotPermitted unless `token` may act for the mount. `now_s` is in seconds since 1970.
 Status CheckMountToken(const State& state, const proto::FsInfo& fs, const proto::Mountpoint& mount,
                        const std::string& token, int64_t now_s);
@@ -298,6 +335,8 @@ std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<u
 bool IsSharedCopyset(const State& state, uint32_t copyset);
 // Creates partition 0 of a new file system in a shared copyset, if the cluster has enough copysets to share.
 Status JoinSharedCopyset(StateTxn& txn, OpContext& context, uint32_t fs);
+// Returns whether the copyset's leader may drop this tenant.
+bool IsDeletedTenant(const State& state, uint32_t copyset, const proto::FsUsage& tenant);
 // The counter whose existence permits dropping a file system from a shared copyset.
 std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs_uuid);
 // Makes the copyset's partitions read-only and creates as many new ones elsewhere; see ADR 0047. The errors
@@ -305,7 +344,8 @@ std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset);
 // Adds the routes of a file system, unless it has only one copyset.
 void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes);
-// Returns the DELETING file systems for which PurgeFs has work to do.
+// Returns the DELETING file systems for which PurgeFs has work to do. A fork leaves no tombstones, so the
+// caller must wait until its copysets have dropped it.
 std::vector<uint32_t> FileSystemsToPurge(const State& state);
 // Removes one batch of rows of a DELETING file system, and finally its own record. Its replicas are destroyed
 // when their metaservers next report them.

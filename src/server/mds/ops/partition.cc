@@ -107,6 +107,14 @@ std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs
   return CopysetTombstone(copyset, fmt::format("{}/{}", fs, fs_uuid));
 }
 
+// An unknown file system may be missing because of an etcd restore.
+bool IsDeletedTenant(const State& state, uint32_t copyset, const proto::FsUsage& tenant) {
+  const proto::FsInfo* fs = state.FindFs(tenant.fs_id());
+  return (fs != nullptr && fs->has_fork() && fs->state() == proto::FS_DELETING &&
+          fs->uuid() == tenant.fs_uuid()) ||
+         state.ValueOf(TenantTombstone(copyset, tenant.fs_id(), tenant.fs_uuid())) != 0;
+}
+
 Status JoinSharedCopyset(StateTxn& txn, OpContext& context, uint32_t fs) {
   const State& state = txn.state();
   const size_t metaservers = state.All<proto::Metaserver>().size();
@@ -173,7 +181,7 @@ std::map<uint32_t, uint32_t> CopysetsToSeal(const State& state, const std::set<u
   for (const auto& [key, p] : state.All<proto::Partition>()) {
     // A shared copyset fills up only through tenants that have outgrown it. The others may stay.
     if (p.state() == proto::PARTITION_READ_WRITE && full.contains(p.copyset_id()) &&
-        !IsSharedCopyset(state, p.copyset_id()))
+        !IsSharedCopyset(state, p.copyset_id()) && !state.FindFs(p.fs_id())->has_fork())
       found.emplace(p.fs_id(), p.copyset_id());
   }
   return found;
@@ -223,6 +231,8 @@ Status AbandonCopyset(StateTxn& txn, OpContext& context, const proto::AbandonCop
                 "copyset {} holds the root directory and cannot be abandoned; restore one of its replicas",
                 request.copyset_id())};
   }
+  if (!ForksOf(txn.state(), *txn.state().FindFs(found->fs_id())).empty())
+    return {Code::kNotEmpty, "the file system has forks, which have lost the same files; delete them first"};
   if (txn.state().Count<proto::Mountpoint>(MountPrefix(found->fs_id())) > 0)
     return {Code::kBusy,
             "the file system is mounted; unmount it everywhere first ('curvefs fs info' lists the mounts)"};
@@ -296,16 +306,18 @@ void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes) {
 }
 
 Status ListCopyset(const State& state, proto::ListCopysetResponse* response) {
-  std::map<uint32_t, proto::Copyset*> shared;
+  std::map<uint32_t, proto::Copyset*> listed;
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
     proto::Copyset* out = response->add_copyset();
     *out = copyset;
     FillAddresses(state, out);
-    if (copyset.fs_id() == 0) shared[copyset.copyset_id()] = out;
+    listed[copyset.copyset_id()] = out;
   }
   for (const auto& [key, p] : state.All<proto::Partition>()) {
-    if (const auto found = shared.find(p.copyset_id()); found != shared.end())
-      found->second->add_tenant_fs_id(p.fs_id());
+    const auto found = listed.find(p.copyset_id());
+    if (found == listed.end() || found->second->fs_id() == p.fs_id()) continue;
+    auto& tenants = *found->second->mutable_tenant_fs_id();
+    if (tenants.empty() || *tenants.rbegin() != p.fs_id()) tenants.Add(p.fs_id());
   }
   return {};
 }

@@ -60,6 +60,9 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
       claim != nullptr && claim->claimant != request.claimant() && !claim->status.worker().empty())
     return {Code::kBusy, fmt::format("{} maintains '{}'", claim->status.worker(), fs->fs_name())};
   if (!request.status().worker().empty()) {
+    if ((fs->has_fork() || fs->was_forked()) && !request.status().follows_schedules())
+      return {Code::kUnsupportedVersion,
+              "the file system is a fork or has been forked; upgrade this service"};
     if (!request.for_move()) RETURN_IF_ERROR(CheckNotInTransit(*fs));
     // A service that has not ended its claim may be frozen, and may still commit a compaction.
     if (const auto last = context.maintenance.find(id);
@@ -68,9 +71,10 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
         context.now_s() - last->second.renewed_s <= kMaxCommitDelaySeconds)
       return {Code::kBusy, fmt::format("{} has not stopped maintaining '{}'; try again in ten minutes",
                                        last->second.status.worker(), fs->fs_name())};
-    if (auto keys = OpenReplicaKeys(context, *fs)) *response->mutable_replica_keys() = *std::move(keys);
+    const proto::FsInfo& family = FamilyOf(txn.state(), *fs);
+    if (auto keys = OpenReplicaKeys(context, family)) *response->mutable_replica_keys() = *std::move(keys);
     response->set_settings_digest(BackupSettingsDigest(txn.state(), *fs));
-    if (auto keys = OpenMaintenanceKeys(context, *fs)) *response->mutable_s3_keys() = *std::move(keys);
+    if (auto keys = OpenMaintenanceKeys(context, family)) *response->mutable_s3_keys() = *std::move(keys);
     if (fs->require_token() && !request.token_hash().empty())
       RETURN_IF_ERROR(InstallServiceToken(txn, context, id, request.token_hash()));
   }
@@ -78,7 +82,13 @@ Status ClaimMaintenance(StateTxn& txn, OpContext& context, const proto::ClaimMai
   return {};
 }
 
-void FillMaintenance(const OpContext& context, proto::FsInfo* fs) {
+void FillStatus(const OpContext& context, proto::FsInfo* fs) {
+  for (auto part = context.fork_usage.lower_bound({fs->fs_id(), 0});
+       fs->has_fork() && part != context.fork_usage.end() && part->first.first == fs->fs_id(); ++part) {
+    proto::ForkInfo& fork = *fs->mutable_fork();
+    fork.set_added_bytes(fork.added_bytes() + part->second.fork_bytes());
+    fork.set_added_inodes(fork.added_inodes() + part->second.fork_inodes());
+  }
   const auto* claim = FindClaim(context, fs->fs_id());
   if (claim == nullptr) return;
   *fs->mutable_maintenance() = claim->status;

@@ -49,7 +49,10 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     return {Code::kInvalid, "a token's comment must have at most 255 bytes"};
   if (request.comment() == kServiceTokenComment)
     return {Code::kInvalid, "this comment is reserved; choose another"};
-  RETURN_IF_ERROR(CheckSubdir(request.subdir()));
+  // The metadata of a fork of a directory includes that of the rest of its base.
+  const bool hides_base = fs->root_inode_id() != kRootInode.value && !request.trust_client();
+  const std::string subdir = request.subdir().empty() && hides_base ? "/" : request.subdir();
+  if (subdir != "/" || !fs->has_fork()) RETURN_IF_ERROR(CheckSubdir(subdir));
   for (const uint32_t anonymous : {request.squash().uid(), request.squash().gid()}) {
     if (request.has_squash() && (anonymous == 0 || anonymous == UINT32_MAX))
       return {Code::kInvalid, "the anonymous uid and gid must be between 1 and 4294967294"};
@@ -66,7 +69,7 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     response->mutable_token()->clear_hash();
     return {};
   }
-  const bool confined = !request.subdir().empty() && !request.trust_client();
+  const bool confined = !subdir.empty() && !request.trust_client();
   if (confined && request.serves_cache())
     return {Code::kInvalid,
             "a member of a cache group serves the data of all directories; omit --subdir or --serve-cache"};
@@ -74,6 +77,10 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
     return {Code::kTooBig,
             "file system '" + request.fs_name() + "' has reached the limit of 1000 tokens; revoke some"};
   if (!fs->require_token()) {
+    if (fs->has_fork() || !ForksOf(txn.state(), *fs).empty())
+      return {Code::kNotSupported,
+              "tokens cannot be introduced in a family of forks, because the other members "
+              "would expose the same files; delete the forks first"};
     if (const size_t mounts = txn.state().Count<proto::Mountpoint>(MountPrefix(id)); mounts > 0)
       return {
           Code::kBusy,
@@ -93,7 +100,7 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   token.set_created_s(request.created_s());
   token.set_expires_s(request.expires_s());
   token.set_comment(request.comment());
-  token.set_subdir(request.subdir());
+  token.set_subdir(subdir);
   token.set_confined(confined);
   token.set_single_use(request.single_use());
   token.set_serves_cache(request.serves_cache());

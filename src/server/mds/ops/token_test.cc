@@ -80,7 +80,7 @@ class TokenTest : public testing::Test {
   std::string Worker() {
     proto::FsInfo fs;
     fs.set_fs_id(7);
-    FillMaintenance(context_, &fs);
+    FillStatus(context_, &fs);
     return fs.maintenance().worker();
   }
   proto::AccessRules Rules() {

@@ -28,6 +28,14 @@ inline Audit MakeAudit(const char* kind, std::string_view text, LogFields fields
 inline Audit DescribeRequest(const State&, const proto::CreateFsRequest& q) {
   return MakeAudit("fs", "created a file system", {{"fs", q.fs_name()}});
 }
+inline Audit DescribeRequest(const State& state, const proto::CreateForkRequest& q) {
+  const auto* base = state.FindFs(q.base_fs_id());
+  return MakeAudit("fs", "created a fork",
+                   {{"fs", q.fs_name()}, {"base", base != nullptr ? base->fs_name() : ""}});
+}
+inline Audit DescribeRequest(const State&, const proto::DeleteForkRequest& q) {
+  return q.objects_deleted() ? Audit() : MakeAudit("fs", "deleted a fork", {{"fs", q.fs_name()}});
+}
 inline Audit DescribeRequest(const State& state, const proto::DeleteFsInfoRequest& q) {
   if (FindFs(state, q.fs_name()) == nullptr) return std::nullopt;  // A later step of the deletion.
   return MakeAudit("fs", "deleted a file system", {{"fs", q.fs_name()}});

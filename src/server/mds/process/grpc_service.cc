@@ -213,13 +213,28 @@ void GrpcServiceImpl::AddMdsService() {
   Read<ListFsTokensRequest, ListFsTokensResponse>(&ListFsTokens);
   Read<GetFsInfoRequest, GetFsInfoResponse>([this](const State& s, const auto& q, auto* r) -> Status {
     RETURN_IF_ERROR(GetFsInfo(s, q, r));
-    FillMaintenance(mds_->context(), r->mutable_fs());
+    FillStatus(mds_->context(), r->mutable_fs());
     return {};
   });
   Read<ListFsInfoRequest, ListFsInfoResponse>([this](const State& s, const auto&, auto* r) -> Status {
     RETURN_IF_ERROR(ListFsInfo(s, r));
-    for (proto::FsInfo& fs : *r->mutable_fs()) FillMaintenance(mds_->context(), &fs);
+    for (proto::FsInfo& fs : *r->mutable_fs()) FillStatus(mds_->context(), &fs);
     return {};
+  });
+  Add<CreateForkRequest, CreateForkResponse>([this](auto& caller, auto& q, auto* r, Done done) {
+    const auto create = [&](StateTxn& txn, OpContext& context) { return CreateFork(txn, context, q, r); };
+    MutateAndRecord(*mds_, caller, q, create, [mds = mds_, done](const Status& s) {
+      if (s.ok()) mds->ProvisionNow();
+      done(s);
+    });
+  });
+  Add<DeleteForkRequest, DeleteForkResponse>([this](auto& caller, auto& q, auto*, Done done) {
+    // Without TLS, every caller counts as an administrator, but one that presents a token is held to it.
+    const bool administrator = caller.administrator && (uses_tls_ || q.token().empty());
+    const auto remove = [&](StateTxn& txn, OpContext& context) {
+      return DeleteFork(txn, context, q, administrator);
+    };
+    MutateAndRecord(*mds_, caller, q, remove, std::move(done));
   });
   Add<JoinCacheGroupRequest, JoinCacheGroupResponse>([this](auto& caller, auto& q, auto* r, Done done) {
     const auto join = [&](StateTxn& txn, OpContext& context) {

@@ -11,6 +11,24 @@ namespace {
 
 constexpr size_t kMaxLoggedFailures = 1000;
 
+void FillFork(const State& state, const proto::FsInfo& fs, proto::FormatCopysetRequest::Fork* out) {
+  const proto::ForkInfo& fork = fs.fork();
+  const proto::ForkInfo::Private& info = fork.private_info();
+  out->set_base_fs_id(fork.base_fs_id());
+  out->set_family_fs_id(fork.family_fs_id());
+  out->mutable_hold()->set_snapshot_id(fork.snapshot_id());
+  out->mutable_hold()->set_root_inode_id(fs.root_inode_id());
+  out->mutable_hold()->set_fork_number(fork.number());
+  out->mutable_hold()->set_fork_tag(fork.tag());
+  out->set_is_new(fs.state() == proto::FS_NEW);
+  out->set_needs_unsealed_cut(info.needs_unsealed_cut());
+  out->set_secret(info.secret());
+  out->set_first_object_id(info.first_object_id());
+  if (info.has_grant()) *out->mutable_grant() = info.grant();
+  out->set_creator_hash(info.creator_hash());
+  FillAccess(state, fs.fs_id(), out->mutable_access());
+}
+
 }  // namespace
 
 Plans PlansOf(const State& state) {
@@ -40,14 +58,21 @@ Plans PlansOf(const State& state) {
 }
 
 CopysetProvisioner::CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers,
-                                       uint64_t epoch, MutateFn mutate, std::function<bool()> may_provision)
+                                       uint64_t epoch, MutateFn mutate, std::function<bool()> may_provision,
+                                       std::function<void()> announce)
     : loop_(loop),
       state_(state),
       metaservers_(metaservers),
       epoch_(epoch),
       mutate_(std::move(mutate)),
-      may_provision_(std::move(may_provision)) {
+      may_provision_(std::move(may_provision)),
+      announce_(std::move(announce)) {
+  ScanPeriodically();
+}
+
+void CopysetProvisioner::ScanPeriodically() {
   Scan();
+  loop_.After(kScanInterval, alive_.Guard([this] { ScanPeriodically(); }));
 }
 
 void CopysetProvisioner::Scan() {
@@ -59,7 +84,6 @@ void CopysetProvisioner::Scan() {
   for (const Plans::Format& format : plans.formats) {
     if (formats_.emplace(format.copyset.copyset_id(), format.fs.fs_id()).second) Format(format, 0);
   }
-  loop_.After(kScanInterval, alive_.Guard([this] { Scan(); }));
 }
 
 std::string CopysetProvisioner::GrpcAddress(const proto::CopysetPeer& peer) const {
@@ -132,16 +156,26 @@ void CopysetProvisioner::Format(const Plans::Format& plan, int peer) {
   request.set_original_fs_id(plan.fs.origin().fs_id());
   request.set_encrypted(!plan.fs.codes().encrypted_with().empty());
   for (const uint32_t partition : plan.partitions) request.add_partition_id(partition);
-  if (std::ranges::find(plan.partitions, 0u) != plan.partitions.end()) {
+  if (plan.fs.has_fork()) FillFork(state_, plan.fs, request.mutable_fork());
+  if (std::ranges::count(plan.partitions, PartitionOf(InodeId(plan.fs.root_inode_id())).value) > 0) {
     request.set_bytes(plan.fs.capacity());
     request.set_inodes(plan.fs.inodes());
   }
   metaservers_.Format(GrpcAddress(plan.copyset.peer(peer)), request, alive_.Guard([=, this](const Status& s) {
+    const bool rejected =
+        plan.fs.has_fork() &&
+        (s.code() == Code::kStale || s.code() == Code::kNotDirectory || s.code() == Code::kAccessDenied);
     // kExists means that an earlier attempt succeeded and its reply was lost.
-    if (!s.ok() && s.code() != Code::kExists) return Format(plan, peer + 1);
-    mutate_([fs = plan.fs.fs_id(), partitions = plan.partitions](
-                StateTxn& txn, OpContext&) { return MarkPartitionsFormatted(txn, fs, partitions); },
-            alive_.Guard([this, id](const Status&) { formats_.erase(id); }));
+    if (!s.ok() && s.code() != Code::kExists && !rejected) return Format(plan, peer + 1);
+    bool completes_fork = false;
+    const auto record = [&, fs = plan.fs.fs_id()](StateTxn& txn, OpContext&) -> Status {
+      if (rejected) return AbandonFork(txn, fs, s);
+      RETURN_IF_ERROR(MarkPartitionsFormatted(txn, fs, plan.partitions));
+      completes_fork = plan.fs.has_fork() && txn.state().FindFs(fs)->state() == proto::FS_INITED;
+      return {};
+    };
+    mutate_(record, alive_.Guard([this, id](const Status&) { formats_.erase(id); }));
+    if (completes_fork) announce_();
   }));
 }
 

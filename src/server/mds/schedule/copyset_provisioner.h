@@ -40,12 +40,17 @@ class CopysetProvisioner {
   static constexpr Duration kScanInterval = std::chrono::milliseconds(200);  // Between scans of the state.
 
   // `mutate` commits a state change, like Mds::Mutate. `state` and `metaservers` must outlive this object.
-  // No command is sent while `may_provision` returns false.
-  CopysetProvisioner(Loop& loop, const State& state, Metaservers& metaservers, uint64_t epoch,
-                     MutateFn mutate, std::function<bool()> may_provision);
+  // No command is sent while `may_provision` returns false. `announce` is called when a fork has become
+  // ready, so that the metaservers learn its routes and access rules.
+  CopysetProvisioner(
+      Loop& loop, const State& state, Metaservers& metaservers, uint64_t epoch, MutateFn mutate,
+      std::function<bool()> may_provision, std::function<void()> announce = [] {});
+
+  // Starts the outstanding work. This also happens periodically.
+  void Scan();
 
  private:
-  void Scan();
+  void ScanPeriodically();
   void CreateCopyset(const proto::Copyset& copyset);
   void Format(const Plans::Format& plan, int peer);
   std::string GrpcAddress(const proto::CopysetPeer& peer) const;
@@ -56,6 +61,7 @@ class CopysetProvisioner {
   const uint64_t epoch_;
   const MutateFn mutate_;
   const std::function<bool()> may_provision_;
+  const std::function<void()> announce_;
   Lifetime alive_;
   std::set<uint32_t> copysets_;                      // Those being created.
   std::set<std::pair<uint32_t, uint32_t>> formats_;  // The copysets and file systems being formatted.

@@ -192,7 +192,7 @@ void HeartbeatHandler::RunMaintenance() {
   }));
   std::vector<uint32_t> file_systems;
   for (const auto& [key, fs] : state_.All<proto::FsInfo>()) {
-    if (fs.state() == proto::FS_INITED) file_systems.push_back(fs.fs_id());
+    if (fs.state() == proto::FS_INITED && !fs.has_fork()) file_systems.push_back(fs.fs_id());
   }
   for (const uint32_t fs : file_systems) Grow(fs, usable);
   for (const auto& [fs, id] : CopysetsToSeal(state_, tracker_.FullCopysets())) {
@@ -217,7 +217,29 @@ void HeartbeatHandler::RunMaintenance() {
               }
             }));
   }
-  const auto deleted = FileSystemsToPurge(state_);
+  if (std::ranges::any_of(state_.All<proto::FsInfo>(), [](const auto& row) { return row.second.has_fork(); }))
+    mutate_(&ExpireForks, [](const Status&) {});
+  std::erase_if(context_.fork_usage, [this](const auto& part) { return !state_.FindFs(part.first.first); });
+  PurgeNext();
+}
+
+// The delay covers a request to create the fork that was in flight when it was deleted.
+bool HeartbeatHandler::MayPurge(const proto::FsInfo& fs) {
+  if (!fs.has_fork()) return true;
+  const SteadyTime since = deleted_forks_.try_emplace(fs.fs_id(), loop_.clock().Steady()).first->second;
+  bool dropped = true;
+  state_.ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()), [&](const proto::Partition& partition) {
+    const proto::Copyset* copyset = state_.FindCopyset(partition.copyset_id());
+    const Duration delay = partition.formatted() ? Duration() : tracker_.options().unstable_after;
+    dropped &= copyset == nullptr || copyset->fs_id() == fs.fs_id() ||
+               tracker_.HasDropped(partition.copyset_id(), fs.fs_id(), since + delay);
+  });
+  return dropped;
+}
+
+void HeartbeatHandler::PurgeNext() {
+  std::vector<uint32_t> deleted = FileSystemsToPurge(state_);
+  std::erase_if(deleted, [this](uint32_t id) { return !MayPurge(*state_.FindFs(id)); });
   if (deleted.empty() || std::exchange(purging_, true)) return;
   mutate_([id = deleted.front()](StateTxn& txn, OpContext&) { return PurgeFs(txn, id); },
           alive_.Guard([this, id = deleted.front()](const Status& s) {
@@ -225,10 +247,24 @@ void HeartbeatHandler::RunMaintenance() {
             if (!s.ok()) return;
             if (state_.FindFs(id) == nullptr) {
               LogInfo("removed the last record of a deleted file system", {{"fs", id}});
-            } else {
-              RunMaintenance();  // Remove the next batch.
+              deleted_forks_.erase(id);
             }
+            PurgeNext();
           }));
+}
+
+void HeartbeatHandler::RecordForks(const proto::HeartbeatRequest& heartbeat) {
+  for (const proto::CopysetStatus& replica : heartbeat.copyset()) {
+    for (const proto::FsUsage& tenant : replica.file_system()) {
+      if (const auto* fs = state_.FindFs(tenant.fs_id()); replica.leads() && fs != nullptr && fs->has_fork())
+        context_.fork_usage[{tenant.fs_id(), static_cast<uint32_t>(replica.copyset_id())}] = tenant;
+    }
+  }
+  context_.without_forks.insert(heartbeat.metaserver_id());
+  std::erase_if(context_.without_forks, [&](uint32_t id) {
+    return state_.FindMetaserver(id) == nullptr ||
+           (id == heartbeat.metaserver_id() && heartbeat.knows_forks());
+  });
 }
 
 void HeartbeatHandler::Round() {
@@ -305,6 +341,7 @@ Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& report,
   }
   RETURN_IF_ERROR(tracker_.RecordHeartbeat(state_, request, now));
   RecordElections(request);
+  RecordForks(request);
   OfferStateCopy(request, response);
   LogDebug("received a heartbeat",
            {{"metaserver", report.metaserver_id()}, {"replicas", report.copyset_size()}});

@@ -52,6 +52,9 @@ class HeartbeatHandler {
   void Round();
   void RecordMembers();
   void RunMaintenance();
+  void PurgeNext();
+  bool MayPurge(const proto::FsInfo& fs);
+  void RecordForks(const proto::HeartbeatRequest& heartbeat);
   // Adds partitions to a file system, unless another such change is in flight.
   void AddPartitions(uint32_t fs, std::string reason, Mutation change);
   void RecordEvent(Notice notice);
@@ -95,9 +98,10 @@ class HeartbeatHandler {
   std::set<uint32_t> requesting_;                      // metaservers with a RequestHeartbeat in flight
   std::set<uint32_t> extending_;                       // File systems that are getting partitions.
   std::set<uint32_t> replanning_;                      // Copysets that are being replanned.
-  std::map<uint32_t, SteadyTime> foreign_;     // The last heartbeat of each metaserver of another cluster.
-  std::map<uint64_t, uint64_t> leader_terms_;  // By copyset.
-  std::set<std::string> logged_;               // Events that have been logged.
+  std::map<uint32_t, SteadyTime> foreign_;        // The last heartbeat of each metaserver of another cluster.
+  std::map<uint64_t, uint64_t> leader_terms_;     // By copyset.
+  std::map<uint32_t, SteadyTime> deleted_forks_;  // When this leader first saw each as deleted.
+  std::set<std::string> logged_;                  // Events that have been logged.
 };
 
 }  // namespace curvefs::mds

@@ -36,18 +36,17 @@ void FillAccessReply(const State& state, const proto::HeartbeatRequest& heartbea
   response->set_access_digest(AccessDigest(response->access()));
   if (heartbeat.access_digest() == response->access_digest()) response->clear_access();
   for (const auto& fs : heartbeat.extra_access().fs()) {
-    if (state.ValueOf(FsTombstone(fs.fs_uuid())) != 0) response->add_deleted_fs_uuid(fs.fs_uuid());
+    if (fs.is_fork() ? state.FindFs(fs.fs_id()) == nullptr : state.ValueOf(FsTombstone(fs.fs_uuid())) != 0)
+      response->add_deleted_fs_uuid(fs.fs_uuid());
   }
 }
 
-// Only a tombstone permits this. An unknown file system may be missing because of an etcd restore.
 void DropDeletedTenants(const State& state, const proto::CopysetStatus& leader, uint64_t epoch,
                         proto::HeartbeatResponse* response) {
   const auto* copyset = state.FindCopyset(leader.copyset_id());
   if (copyset == nullptr) return;
   for (const proto::FsUsage& tenant : leader.file_system()) {
-    const std::string tombstone = TenantTombstone(copyset->copyset_id(), tenant.fs_id(), tenant.fs_uuid());
-    if (state.ValueOf(tombstone) == 0) continue;
+    if (!IsDeletedTenant(state, copyset->copyset_id(), tenant)) continue;
     proto::CopysetRequestHeader* header = response->add_command()->mutable_drop()->mutable_header();
     FillHeader(*copyset, epoch, header);
     header->set_fs_id(tenant.fs_id());
@@ -65,9 +64,10 @@ void ListUnknownFileSystems(const State& state, uint32_t metaserver, const proto
     out->set_fs_id(fs);
     out->set_fs_uuid(uuid);
     out->set_metaserver_id(metaserver);
-    out->set_tenant(leader.fs_id() == 0);
+    out->set_tenant(leader.fs_id() != fs);
   };
   check(leader.fs_id(), leader.fs_uuid(), CopysetTombstone(copyset, leader.copyset_uuid()));
+  if (state.ValueOf(CopysetTombstone(copyset, leader.copyset_uuid())) != 0) return;
   for (const proto::FsUsage& tenant : leader.file_system())
     check(tenant.fs_id(), tenant.fs_uuid(), TenantTombstone(copyset, tenant.fs_id(), tenant.fs_uuid()));
 }
@@ -110,8 +110,8 @@ Status HeartbeatTracker::RecordHeartbeat(const State& state, const proto::Heartb
     const bool ready = copyset != nullptr && copyset->state() == proto::COPYSET_READY;
     const SteadyTime since = ready && SamePeers(leader.members, replica.peer()) ? leader.members_since : now;
     leader = {row->metaserver_id(), replica.term(), replica.applied(), now,
-              replica.peer(),       since,          replica.pairs()};
-    for (const auto& tenant : replica.file_system()) leader.tenant_inodes[tenant.fs_id()] = tenant.inodes();
+              replica.peer(),       since,          replica.pairs(),   replica.fs_id() == 0};
+    for (const auto& tenant : replica.file_system()) leader.tenants[tenant.fs_id()] = tenant;
     SampleLoad(replica, now);
   }
   return {};
@@ -147,11 +147,16 @@ OpenCopyset HeartbeatTracker::Measure(uint32_t copyset, uint32_t fs, SteadyTime 
   OpenCopyset measured{.records = leader->second.records,
                        .load = std::min(samples.last, samples.previous),
                        .unavailable = now - leader->second.at > 3 * options_.interval};
-  if (const auto& tenants = leader->second.tenant_inodes; !tenants.empty()) {
-    measured.records = tenants.contains(fs) ? kRecordsPerFile * tenants.at(fs) : 0;
+  if (const auto& tenants = leader->second.tenants; leader->second.shared && !tenants.empty()) {
+    measured.records = tenants.contains(fs) ? kRecordsPerFile * tenants.at(fs).inodes() : 0;
     if (samples.busiest_tenant != fs) measured.load = 0;
   }
   return measured;
+}
+
+bool HeartbeatTracker::HasDropped(uint32_t copyset, uint32_t fs, SteadyTime since) const {
+  const auto leader = leaders_.find(copyset);
+  return leader != leaders_.end() && leader->second.at > since && !leader->second.tenants.contains(fs);
 }
 
 std::set<uint32_t> HeartbeatTracker::FullCopysets() const {
@@ -435,10 +440,10 @@ void HeartbeatTracker::FillReply(const State& state, const ClusterView& view, co
 std::set<uint32_t> HeartbeatTracker::AccessPending(const State& state, const Schedule& schedule, uint32_t fs,
                                                    SteadyTime now) const {
   std::set<uint32_t> pending;
-  const auto* root =
-      state.Find<proto::Partition>(PartitionKey(fs, 0));  // Only it can be in a shared copyset.
+  std::set<uint64_t> used;
+  state.ForEach<proto::Partition>(PartitionPrefix(fs), [&](const auto& p) { used.insert(p.copyset_id()); });
   const auto holds_fs = [&](const auto& copyset) {
-    return copyset.fs_id() == fs || (root != nullptr && root->copyset_id() == copyset.copyset_id());
+    return copyset.fs_id() == fs || used.contains(copyset.copyset_id());
   };
   for (const auto& [key, copyset] : state.All<proto::Copyset>()) {
     if (!holds_fs(copyset)) continue;

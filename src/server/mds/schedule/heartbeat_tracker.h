@@ -68,6 +68,8 @@ class HeartbeatTracker {
   // Returns the size and the load of a copyset, which are 0 until its leader has reported. For a shared
   // copyset, returns the size of `fs`, and attributes the whole load to the busiest tenant.
   OpenCopyset Measure(uint32_t copyset, uint32_t fs, SteadyTime now) const;
+  // Returns whether a report that the copyset's leader has sent after `since` lacks the tenant.
+  bool HasDropped(uint32_t copyset, uint32_t fs, SteadyTime since) const;
   // Describes all metaservers for `curvefs status`.
   void List(const State& state, SteadyTime now, proto::ListMetaserversResponse* response) const;
   const HeartbeatOptions& options() const { return options_; }
@@ -86,7 +88,8 @@ class HeartbeatTracker {
     PeerList members;
     SteadyTime members_since{};  // Since when the copyset has been READY with these members.
     uint64_t records = 0;
-    std::map<uint32_t, uint64_t> tenant_inodes{};  // By file system.
+    bool shared = false;
+    std::map<uint32_t, proto::FsUsage> tenants{};  // By file system.
   };
   // The mutations of a copyset's leader, as of the last sample.
   struct LoadSamples {

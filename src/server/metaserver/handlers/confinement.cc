@@ -147,6 +147,7 @@ std::vector<Row> Table() {
         {"changed_in", kProven},
         {"parent_of", kProven},
         {"cursor", kValue}}},
+      {{"AuthorizeFork"}, kAll, {{"snapshot_id", kValue}, {"proof", kProven}}},
       {{"SetQuota"}, kUnsquashed, {{"inode_id", kQuotaSubject}}},
       {{"ListQuotas"}, kAll, {{"after_inode_id", kValue}, {"owners", kUnset}}},  // It filters its result.
       {{"AllocateObjectIds", "GetUsage", "AdvanceStoreGeneration", "TakeCut"}, kAll},

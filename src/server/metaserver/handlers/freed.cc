@@ -56,7 +56,9 @@ Status ListFragmentedChunks(const MetaTarget& target, const meta::Reader& reader
   const PartitionId partition(in.header().partition_id());
   RETURN_IF_ERROR(meta::CheckPartitionPresent(reader.view(), target.fs, partition));
   std::string next = in.after();
-  ASSIGN_OR_RETURN(const auto found, FindFragmentedChunks(reader, partition, &next));
+  // A fork leaves the chunks that it inherits to its base.
+  ASSIGN_OR_RETURN(const auto found,
+                   FindFragmentedChunks({target.copyset->store(), reader.fs()}, partition, &next));
   out->set_last(next);
   for (const auto& [inode_id, chunk_index] : found) {
     const auto inode = reader.GetInode(inode_id);

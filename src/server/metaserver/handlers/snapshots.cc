@@ -6,6 +6,7 @@
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/copyset/space.h"
 #include "meta/model/delegation.h"
+#include "meta/model/forks.h"
 #include "meta/model/snapshot_retention.h"
 #include "server/metaserver/handlers/handler_call.h"
 
@@ -296,18 +297,47 @@ void RecallDelegations(const MetaTarget& target, std::shared_ptr<proto::RecallDe
 }
 
 void TakeCut(const MetaTarget& target, std::shared_ptr<proto::TakeCutRequest>, ReplyCallback reply) {
-  std::vector<PartitionId> partitions;
   const kv::View& state = target.copyset->state_machine().view();
   Status s = !target.group->status().leads ? Code::kNotLeader
              : !target.cut                 ? Code::kNotSupported
                                            : meta::CheckPartitionPresent(state, target.fs, PartitionId(0));
-  if (s.ok()) {
-    s = ForEachPartition(state, [&](FsId fs, PartitionId partition) {
-      if (fs == target.fs) partitions.push_back(partition);
-      return true;
-    });
-  }
-  s.ok() ? target.cut(std::move(partitions), std::move(reply)) : reply(FailureOf(target, s));
+  auto partitions = s.ok() ? ListPartitions(state, target.fs) : Fail(s);
+  partitions ? target.cut(*std::move(partitions), std::move(reply))
+             : reply(FailureOf(target, partitions.error()));
+}
+
+// Returns the lowest limits that apply to `dir`.
+Result<meta::Quota> FindLimits(const MetaTarget& target, const meta::Inode& dir) {
+  meta::Quota limits;
+  const UsageTracker* tracker = target.copyset->file_systems().FindTracker(target.fs);
+  if (tracker == nullptr) return limits;
+  if (!target.copyset->exchange().MayDelegate(target.fs, dir) ||
+      (tracker->tree().has_quotas() && !tracker->usage()))
+    return Fail(Code::kUnavailable, "the metaserver is still loading the quotas; retry");
+  const auto lower = [](uint64_t a, uint64_t b) { return a == 0 || (b != 0 && b < a) ? b : a; };
+  for (const QuotaUsage& above : tracker->tree().QuotasAbove(dir.id))
+    limits = {lower(limits.bytes, above.quota.bytes), lower(limits.inodes, above.quota.inodes)};
+  return limits;
+}
+
+Status AuthorizeFork(const MetaTarget& target, const meta::Reader& reader,
+                     const proto::AuthorizeForkRequest& in, proto::AuthorizeForkResponse* out) {
+  proto::ReadSnapshotRequest empty;
+  ASSIGN_OR_RETURN(const InodeId top, Confine(target, reader, in.header().session_id(), &empty));
+  const PartitionId partition(in.header().partition_id());
+  if (!top || PartitionOf(top) != partition)
+    return {Code::kInvalid, "the request needs a token for a directory in this partition"};
+  ASSIGN_OR_RETURN(const meta::SnapshotMarker marker,
+                   meta::GetMarker(reader, partition, SnapshotId(in.snapshot_id())));
+  const InodeId root(in.proof().inode_id());
+  if (root != top && in.proof().mac() != MacOf(marker.secret, top, root))
+    return {Code::kAccessDenied, "the source was outside the token's directory when the snapshot was taken"};
+  ASSIGN_OR_RETURN(const meta::Inode dir, reader.GetDirectory(top));
+  ASSIGN_OR_RETURN(const meta::Quota limits, FindLimits(target, dir));
+  out->mutable_grant()->set_bytes(limits.bytes);
+  out->mutable_grant()->set_inodes(limits.inodes);
+  out->mutable_grant()->set_mac(meta::ForkGrantMac(marker.secret, target.principal, root, limits));
+  return {};
 }
 
 Status UpdateDirectoryCatalog(const MetaTarget&, meta::Txn& txn,
@@ -363,6 +393,7 @@ std::vector<MetaMethod> SnapshotMethods() {
       CustomMethod(MetaCall::kCaptureSnapshot, &CaptureSnapshot, /*mutates=*/true, "CaptureSnapshot"),
       CustomMethod(MetaCall::kRecallDelegations, &RecallDelegations, /*mutates=*/true),
       CustomMethod(MetaCall::kTakeCut, &TakeCut, /*mutates=*/true),
+      Method(MetaCall::kAuthorizeFork, &AuthorizeFork, kSnapshotRequest),
       Method(MetaCall::kUpdateDirectoryCatalog, &UpdateDirectoryCatalog),
       Method(MetaCall::kRemoveEntries, &RemoveEntries),
       Method(MetaCall::kCloneEntries, &CloneEntries),

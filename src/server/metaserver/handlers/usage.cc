@@ -71,7 +71,7 @@ Status CheckUsage(const MetaTarget& target, const meta::Reader& reader, const pr
 void SetQuota(const MetaTarget& target, std::shared_ptr<proto::SetQuotaRequest> request,
               ReplyCallback reply) {
   const InodeId dir(request->inode_id());
-  if (dir == kRootInode)
+  if (dir == kRootInode || dir == target.copyset->file_systems().ContextOf(target.fs).root)
     return reply(
         FailureOf(target, {Code::kInvalid, "cannot set a quota on the root directory; use SetLimits"}));
   auto set = [target, request, dir, deliver = ReplySender(target, std::move(reply))](const Status& allowed) {

@@ -43,6 +43,7 @@ bool Access::Merge(const proto::AccessRules& from, Rules* into) {
     const auto [entry, new_fs] = into->try_emplace(fs.fs_uuid());
     changed |= new_fs;
     entry->second.fs_id = fs.fs_id();
+    entry->second.is_fork = fs.is_fork();
     for (const auto& token : fs.token()) {
       const auto [known, new_token] = entry->second.tokens.try_emplace(token.hash(), token);
       const bool revokes = token.revoked() && !known->second.revoked();
@@ -63,7 +64,8 @@ void Access::Enforce() {
     for (const auto& [hash, token] : fs.tokens) {
       if (hash.size() >= 8) (token.revoked() ? revoked : valid).insert(GetBe(hash.data(), 8));
       if (token.revoked()) continue;
-      const std::string prefix = (token.subdir().empty() ? token.trusted_subdir() : token.subdir()) + "/";
+      std::string prefix = token.subdir().empty() ? token.trusted_subdir() : token.subdir();
+      if (prefix != "/") prefix += '/';
       const auto below = subdirs.upper_bound(prefix);
       rights[hash] = {
           .read_only = token.read_only(),
@@ -93,6 +95,7 @@ Status Access::Store() {
     auto* out = all.add_fs();
     out->set_fs_id(fs.fs_id);
     out->set_fs_uuid(uuid);
+    out->set_is_fork(fs.is_fork);
     for (const auto& [hash, token] : fs.tokens) *out->add_token() = token;
   }
   RETURN_IF_ERROR(disk_.WriteFileAtomically(path_, all.SerializeAsString()));
@@ -129,6 +132,7 @@ proto::AccessRules Access::RulesMissingFrom(const proto::AccessRules& base) cons
     proto::AccessRules::Fs out;
     out.set_fs_id(fs.fs_id);
     out.set_fs_uuid(uuid);
+    out.set_is_fork(fs.is_fork);
     for (const auto& [hash, token] : fs.tokens) {
       const auto same = tokens.find(hash);
       if (same == tokens.end() || (token.revoked() && !same->second.revoked())) *out.add_token() = token;

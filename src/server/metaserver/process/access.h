@@ -61,6 +61,7 @@ class Access {
   using Table = std::map<std::string, Rights, std::less<>>;  // By the UUID of the file system.
   struct FsRules {
     uint32_t fs_id = 0;
+    bool is_fork = false;
     std::map<std::string, proto::AccessRules::Token> tokens;  // by hash, including revoked ones
   };
   using Rules = std::map<std::string, FsRules>;  // by UUID of the file system

@@ -61,8 +61,8 @@ Status CheckUuids(CopysetLoop& loop, const proto::CopysetRequestHeader& header, 
   };
   if (here == nullptr) return {};
   std::string fs_uuid = here->fs_uuid;
-  if (!here->fs) {
-    const HostedCopyset* hosted = loop.Find(here->id);
+  const HostedCopyset* hosted = loop.Find(here->id);
+  if (hosted != nullptr ? hosted->IsTenant(FsId(header.fs_id())) : !here->fs) {
     const auto tenant = hosted != nullptr ? hosted->Identify(FsId(header.fs_id())) : Fail(Code::kNotFound);
     fs_uuid = tenant ? tenant->uuid : header.fs_uuid();
   }
@@ -75,7 +75,7 @@ Status CheckUuids(CopysetLoop& loop, const proto::CopysetRequestHeader& header, 
 }
 
 FsId FsOf(const HostedCopyset& hosted, const proto::CopysetRequestHeader& header) {
-  return hosted.shared() ? FsId(header.fs_id()) : hosted.description.fs;
+  return hosted.IsTenant(FsId(header.fs_id())) ? FsId(header.fs_id()) : hosted.description.fs;
 }
 
 // Decodes the request and runs F on the event loop of the copyset, which must exist if F takes it. Only
@@ -174,11 +174,10 @@ void FillStatus(MetaServer& server, const CopysetLoop& loop, const HostedCopyset
   }
   out->set_removed(status.removed);
   const kv::View& state = hosted.copyset->store();
-  (void)ForEachPartition(state, [&](FsId fs, PartitionId partition) {  // Best effort.
-    if (fs == hosted.description.fs && meta::CheckPartitionPresent(state, fs, partition).ok())
-      out->add_partition_id(partition.value);
-    return true;
-  });
+  const FsId fs = hosted.description.fs;
+  for (const PartitionId partition : fs ? PartitionsOf(hosted, fs) : std::vector<PartitionId>()) {
+    if (meta::CheckPartitionPresent(state, fs, partition).ok()) out->add_partition_id(partition.value);
+  }
   out->set_pairs(hosted.copyset->store().stats().pairs);
   out->set_log_bytes(server.LogBytes(hosted.description.id));
 }
@@ -192,11 +191,8 @@ void GetStatus(const CopysetCall& call, HostedCopyset& hosted, const proto::GetC
     response.mutable_status()->set_fs_id(fs.value);
     response.mutable_status()->set_fs_uuid(tenant->uuid);
   }
-  std::string value;
-  if (hosted.copyset->store().Get(meta::SuperBlockKey(fs), &value).ok()) {
-    const meta::SuperBlock super = meta::DecodeSuperBlock(value).value_or(meta::SuperBlock());
-    response.set_store_generation(super.store_generation);
-  }
+  const FsId family = SuperBlockOf(hosted, fs).base.family;
+  response.set_store_generation(SuperBlockOf(hosted, family ? family : fs).store_generation);
   call.Respond(response);
 }
 
@@ -244,8 +240,7 @@ void List(MetaServer& server, std::string_view bytes, ReplyCallback reply) {
     for (const auto& [id, hosted] : loop.copysets()) {
       proto::CopysetStatus* out = response->add_status();
       FillStatus(server, loop, *hosted, out);
-      if (response->has_server() || hosted->shared())
-        DescribeFileSystems(*hosted, out->mutable_file_system());
+      DescribeFileSystems(*hosted, response->has_server(), out->mutable_file_system());
       if (response->has_server()) FillReport(server, *hosted, out);
       out->set_mutation_us(
           static_cast<uint64_t>(hosted->meters->mutations.sum() / std::chrono::microseconds(1)));
@@ -384,9 +379,10 @@ void Format(const CopysetCall& call, HostedCopyset& hosted, const proto::FormatC
   const CopysetDescription& d = hosted.description;
   if (in.fs_id() == 0) return call.Finish({Code::kInvalid, "the file system id must not be 0"});
   std::optional<meta::Tenant> tenant;
-  if (hosted.shared()) {
+  const proto::FormatCopysetRequest::Fork& fork = in.fork();
+  if (hosted.IsTenant(FsId(in.fs_id()))) {
     if (in.header().fs_id() != in.fs_id() || in.header().fs_uuid().empty())
-      return call.Finish({Code::kInvalid, "only the MDS can add a file system to a shared copyset"});
+      return call.Finish({Code::kInvalid, "only the MDS can add a file system to this copyset"});
     tenant = {.fs = FsId(in.fs_id()), .uuid = in.header().fs_uuid(), .requires_token = in.requires_token()};
   }
   const auto layout = Layout::Make(in.block_size(), in.chunk_size());
@@ -395,40 +391,46 @@ void Format(const CopysetCall& call, HostedCopyset& hosted, const proto::FormatC
                          // A retry gets a new UUID, and therefore fails with kExists.
                          .name = in.fs_name(),
                          .uuid = *UuidBytes(NewUuid()),
-                         .root = kRootInode,
+                         .root = in.has_fork() ? InodeId(fork.hold().root_inode_id()) : kRootInode,
                          .chunk_size = layout->chunk_size,
                          .block_size = layout->block_size,
                          .created = Clock::System().Wall(),
                          .hash_seed = d.hash_seed,
                          .encrypted = in.encrypted(),
-                         .original_fs = FsId(in.original_fs_id())};
+                         .original_fs = FsId(in.original_fs_id()),
+                         .base = {FsId(fork.base_fs_id()), SnapshotId(fork.hold().snapshot_id()),
+                                  FsId(fork.family_fs_id()), fork.hold().fork_number()}};
+  // The other replicas receive the rules with their next heartbeat.
+  if (Status s = hosted.group->leads() ? call.server.access().AddRules(fork.access()) : Status(); !s.ok())
+    return call.Finish(s);
   std::vector<PartitionId> partitions;
   for (const uint32_t id : in.partition_id()) partitions.emplace_back(id);
   if (partitions.empty()) partitions.emplace_back(0);
-  const auto set_limits = [call, fs = super.fs,
+  const auto set_limits = [call, fs = super.fs, root = super.root,
                            limits = meta::Quota{in.bytes(), in.inodes()}](const Status& s) {
     // Set the limits after kExists too, because an earlier attempt may have failed before this step.
     HostedCopyset* formatted = call.loop.Find(call.id);
     if (!limits.any() || formatted == nullptr || (!s.ok() && s.code() != Code::kExists))
       return call.Finish(s);
-    formatted->copyset->SetQuota(fs, kRootInode, limits,
+    formatted->copyset->SetQuota(fs, root, limits,
                                  [call, s](const Status& set) { call.Finish(set.ok() ? s : set); });
   };
-  hosted.copyset->Format(super, partitions, in.root_uid(), in.root_gid(), set_limits, tenant);
+  hosted.copyset->Format(super, partitions, in.root_uid(), in.root_gid(), set_limits, tenant, fork);
 }
 
 void DropFileSystem(const CopysetCall& call, HostedCopyset& hosted, const proto::DropFileSystemRequest& in) {
-  if (!hosted.shared()) {
+  const FsId fs(in.header().fs_id());
+  if (!hosted.IsTenant(fs)) {
     return call.Finish(
         {Code::kInvalid, fmt::format("copyset {} is not shared; destroy it instead", hosted.description.id)});
   }
-  const FsId fs(in.header().fs_id());
   hosted.tenant_mutations.erase(fs);
   hosted.copyset->DropTenant(fs, call.Finisher());
 }
 
 void SetLimits(const CopysetCall& call, HostedCopyset& hosted, const proto::SetLimitsRequest& in) {
-  hosted.copyset->SetQuota(FsOf(hosted, in.header()), kRootInode, {in.bytes(), in.inodes()}, call.Finisher());
+  const FsId fs = FsOf(hosted, in.header());
+  hosted.copyset->SetQuota(fs, SuperBlockOf(hosted, fs).root, {in.bytes(), in.inodes()}, call.Finisher());
 }
 
 void RequestHeartbeat(MetaServer& server, std::string_view, ReplyCallback reply) {

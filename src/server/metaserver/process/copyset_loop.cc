@@ -31,7 +31,7 @@ Status RolledBackError(MetaserverId id) {
 }  // namespace
 
 Result<meta::Tenant> HostedCopyset::Identify(FsId id) const {
-  if (!shared()) return meta::Tenant{.fs = description.fs, .uuid = description.fs_uuid};
+  if (!IsTenant(id)) return meta::Tenant{.fs = description.fs, .uuid = description.fs_uuid};
   auto tenant = meta::FindTenant(copyset->state_machine().view(), id);
   if (tenant ? !tenant->dropped : tenant.error().code() != Code::kNotFound) return tenant;
   return Fail(Code::kNotFound,

@@ -37,8 +37,12 @@ struct CopysetMeters {
 // A replica that is open on this loop.
 struct HostedCopyset {
   bool shared() const { return !description.fs; }
-  // Returns the identity of a file system in this replica. A copyset that is not shared returns its own for
-  // every id. Fails with kNotFound if a shared copyset does not have the file system, or has dropped it.
+  // Returns whether `id` would be a tenant here. A copyset without an MDS has none.
+  bool IsTenant(FsId id) const {
+    return shared() || (id && id != description.fs && !description.fs_uuid.empty());
+  }
+  // Returns the identity of a file system in this replica. Fails with kNotFound for a tenant that the copyset
+  // does not have, or has dropped.
   Result<meta::Tenant> Identify(FsId id) const;
 
   CopysetDescription description;

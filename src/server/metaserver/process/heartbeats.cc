@@ -201,6 +201,7 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
   request.set_token(registration_.token);
   request.set_cluster_uuid(registration_.cluster);
   request.set_version(options_.version);
+  request.set_knows_forks(true);
   request.set_sessions(server_.sessions());
   request.set_mds_epoch(server_.mds_epoch());
   last_ids_.Report(&request);

@@ -5,6 +5,7 @@
 
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/copyset/space.h"
+#include "meta/model/forks.h"
 #include "meta/model/ops/names.h"
 #include "meta/model/transaction.h"
 
@@ -60,10 +61,10 @@ void DescribeScheduledSnapshots(const proto::SnapshotCatalog& catalog, Timestamp
 }
 
 void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage* out) {
-  std::string encoded;
   const auto catalog = GetSnapshotCatalog(reader);
-  if (!catalog || !reader.view().Get(meta::SuperBlockKey(reader.fs().fs), &encoded).ok()) return;
-  const Timestamp created = meta::DecodeSuperBlock(encoded).value_or(meta::SuperBlock()).created;
+  const auto super = reader.GetSuperBlock();
+  if (!catalog || !super) return;
+  const Timestamp created = super->created;
   Timestamp last = created;
   for (const proto::Snapshot& snapshot : catalog->snapshot()) {
     if (!snapshot.uploaded()) continue;
@@ -91,6 +92,15 @@ void DescribeSchedules(const meta::Reader& reader, Timestamp now, proto::FsUsage
 
 }  // namespace
 
+std::vector<PartitionId> PartitionsOf(const HostedCopyset& hosted, FsId fs) {
+  return ListPartitions(hosted.copyset->store(), fs).value_or(std::vector<PartitionId>());
+}
+
+meta::SuperBlock SuperBlockOf(const HostedCopyset& hosted, FsId fs) {
+  const meta::FsContext context{.fs = fs};
+  return AppliedState(hosted, context).GetSuperBlock().value_or(meta::SuperBlock());
+}
+
 void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out) {
   const CopysetMeters& meters = *hosted.meters;
   out->set_reads(meters.reads.count());
@@ -99,11 +109,11 @@ void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out) {
       static_cast<uint64_t>((meters.reads.sum() + meters.mutations.sum()) / std::chrono::microseconds(1)));
 }
 
-void DescribeFileSystems(const HostedCopyset& hosted,
+void DescribeFileSystems(const HostedCopyset& hosted, bool for_report,
                          google::protobuf::RepeatedPtrField<proto::FsUsage>* out) {
   (void)ForEachPartition(hosted.copyset->store(), [&](FsId fs, PartitionId partition) {  // Best effort.
     const auto tenant = hosted.Identify(fs);
-    if (!tenant || tenant->fs != fs) return true;
+    if (!tenant || tenant->fs != fs || (!for_report && !hosted.IsTenant(fs))) return true;
     proto::FsUsage* usage =
         !out->empty() && out->rbegin()->fs_id() == fs.value ? &*out->rbegin() : out->Add();
     usage->set_fs_id(fs.value);
@@ -113,8 +123,14 @@ void DescribeFileSystems(const HostedCopyset& hosted,
     const meta::FsContext context = ContextOf(hosted, fs);
     const meta::Reader reader = AppliedState(hosted, context);
     const meta::PartitionRecord counters = reader.GetPartition(partition).value_or(meta::PartitionRecord());
-    if (partition == PartitionId(0) && reader.GetInode(kRootInode))
+    if (for_report && partition == PartitionId(0) && reader.GetInode(kRootInode))
       DescribeSchedules(reader, hosted.copyset->now(), usage);
+    if (const auto start = meta::GetMarker(reader, partition, meta::kForkStart);
+        start && SuperBlockOf(hosted, fs).base.fs) {
+      usage->set_fork_bytes(usage->fork_bytes() + counters.fork_bytes);
+      usage->set_fork_inodes(usage->fork_inodes() +
+                             static_cast<int64_t>(counters.inodes - start->counters.inodes));
+    }
     usage->set_inodes(usage->inodes() + counters.inodes);
     usage->set_bytes(usage->bytes() + counters.bytes);
     usage->set_volume_bytes(usage->volume_bytes() + counters.volume_bytes +
@@ -144,9 +160,8 @@ void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {
     transaction = std::max(transaction, meta::AgeOf(intent.since, copyset.now()));
     return true;
   };
-  (void)ForEachPartition(copyset.store(), [&](FsId owner, PartitionId partition) {  // Best effort.
-    return owner != fs || meta::ForEachIntent(copyset.AppliedState(fs), partition, visit).ok();
-  });
+  for (const PartitionId partition : PartitionsOf(hosted, fs))
+    (void)meta::ForEachIntent(copyset.AppliedState(fs), partition, visit);  // Best effort.
   const auto recall = copyset.delegations().table().OldestRecallIn(fs);
   const auto in_ms = [](Duration age) { return static_cast<uint64_t>(age / std::chrono::milliseconds(1)); };
   out->set_oldest_transaction_ms(in_ms(transaction));
@@ -158,14 +173,12 @@ void DescribeHoldings(const HostedCopyset& hosted, proto::FsUsage* out) {
 void DescribeChanges(const HostedCopyset& hosted, proto::FsUsage* out) {
   if (!hosted.group->leads()) return;
   SnapshotId outdated;
-  (void)ForEachPartition(hosted.copyset->store(), [&](FsId fs, PartitionId partition) {  // Best effort.
-    if (fs.value == out->fs_id())
-      outdated = std::max(outdated, hosted.copyset->changes().NewestOutdatedSnapshot(fs, partition));
-    return true;
-  });
+  const FsId fs(out->fs_id());
+  for (const PartitionId partition : PartitionsOf(hosted, fs))
+    outdated = std::max(outdated, hosted.copyset->changes().NewestOutdatedSnapshot(fs, partition));
   out->set_changed_after_snapshot_id(outdated.value);
   for (const auto& [snapshot, time] :
-       hosted.copyset->changes().ListFirstChanges(FsId(out->fs_id()), Clock::System().Steady())) {
+       hosted.copyset->changes().ListFirstChanges(fs, Clock::System().Steady())) {
     proto::FsUsage::FirstChange& change = *out->add_first_change();
     change.set_snapshot_id(snapshot.value);
     change.set_age_s(static_cast<uint64_t>((Clock::System().Steady() - time) / std::chrono::seconds(1)));
@@ -178,7 +191,7 @@ void DescribeSessions(const HostedCopyset& hosted,
   const auto& holders = copyset.delegations().table().holders();
   for (const SessionTable::Info& session : copyset.session_table().List(Clock::System().Steady())) {
     proto::SessionInfo* info = out->Add();
-    info->set_fs_id((hosted.shared() ? session.fs : hosted.description.fs).value);
+    info->set_fs_id((hosted.IsTenant(session.fs) ? session.fs : hosted.description.fs).value);
     info->set_owner(session.owner);
     info->set_address(session.machine);
     info->set_requests(session.requests);
@@ -254,11 +267,7 @@ Status InspectDirectory(const HostedCopyset& hosted, FsId fs, const proto::Inspe
 Status InspectRetention(const HostedCopyset& hosted, FsId fs, proto::InspectRetentionResponse* out) {
   const meta::FsContext context = ContextOf(hosted, fs);
   const meta::Reader reader = AppliedState(hosted, context);
-  std::vector<PartitionId> partitions;
-  RETURN_IF_ERROR(ForEachPartition(hosted.copyset->store(), [&](FsId owner, PartitionId partition) {
-    if (owner == fs) partitions.push_back(partition);
-    return true;
-  }));
+  ASSIGN_OR_RETURN(const auto partitions, ListPartitions(hosted.copyset->store(), fs));
   for (const PartitionId partition : partitions) {
     if (partition == PartitionId(0)) {
       ASSIGN_OR_RETURN(*out->mutable_catalog(), GetSnapshotCatalog(reader));

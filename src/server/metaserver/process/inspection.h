@@ -8,9 +8,14 @@
 
 namespace curvefs::metaserver {
 
+// These two treat a record that cannot be read as missing.
+std::vector<PartitionId> PartitionsOf(const HostedCopyset& hosted, FsId fs);
+meta::SuperBlock SuperBlockOf(const HostedCopyset& hosted, FsId fs);
+
 void DescribeLoad(const HostedCopyset& hosted, proto::CopysetLoad* out);
 // Appends an entry for each file system, without the quotas, which take longer to find.
-void DescribeFileSystems(const HostedCopyset& hosted,
+// Without `for_report`, it describes only the size of the tenants.
+void DescribeFileSystems(const HostedCopyset& hosted, bool for_report,
                          google::protobuf::RepeatedPtrField<proto::FsUsage>* out);
 // Adds the directory quotas of which the most is used. Does nothing on a follower.
 void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out);

@@ -348,10 +348,10 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
     // ENOENT.
     return reply(EncodeFailure({Code::kNotLeader, fmt::format("copyset {} is not on this metaserver", id)}));
   }
-  Result<meta::Tenant> tenant = hosted->shared() ? hosted->Identify(fs) : meta::Tenant();
+  Result<meta::Tenant> tenant = hosted->IsTenant(fs) ? hosted->Identify(fs) : meta::Tenant();
   if (!tenant)  // A follower's state may lag.
     return reply(FailureOf(hosted->target, hosted->group->leads() ? tenant.error() : Code::kNotLeader));
-  const std::string& fs_uuid = hosted->shared() ? tenant->uuid : hosted->description.fs_uuid;
+  const std::string& fs_uuid = hosted->IsTenant(fs) ? tenant->uuid : hosted->description.fs_uuid;
   auto checked = peer ? Access::Right()
                       : access_->Check({.fs = fs.value,
                                         .fs_uuid = fs_uuid,

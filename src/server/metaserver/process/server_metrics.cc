@@ -41,7 +41,7 @@ std::string MetaServer::MetricsText() {
            hosted->meters, hosted->copyset->state_machine().apply_times(),
            hosted->copyset->delegations().table().size(), hosted->copyset->delegations().table().counters(),
            hosted->copyset->scrubber().diverged(), hosted->copyset->scrubber().age()});
-      DescribeFileSystems(*hosted, &rows.back().file_systems);
+      DescribeFileSystems(*hosted, /*for_report=*/true, &rows.back().file_systems);
       DescribeSessions(*hosted, &sessions);
     }
   });

@@ -131,9 +131,17 @@ bool UsageAuthority::Refresh(InodeId id, uint64_t round) {
 
 bool UsageAuthority::PeersMayHaveQuotas() const {
   const bool waiting = host_.now() - began_ <= kMaxPeerSilence;
+  // Without the root, there is another copyset, to which the metaserver has no route yet.
+  if (waiting && subscribers_.empty() && !host_.tree().IsLocal(kRootInode)) return true;
   return peers_checked_at_ == SteadyTime() || std::ranges::any_of(subscribers_, [&](const auto& entry) {
            return entry.second.has_quotas.value_or(waiting);
          });
+}
+
+void UsageAuthority::NoteQuotasOf(uint64_t copyset, bool any) {
+  subscribers_[copyset].has_quotas = any;
+  if (any) host_.RequireCount();
+  if (!counted_) host_.Wake();
 }
 
 // ---- Dividing a quota
@@ -236,13 +244,15 @@ void UsageAuthority::Publish(InodeId id, const Subject& subject) {
 
 void UsageAuthority::UpdateReadiness() {
   const SteadyTime now = host_.now();
-  if (peers_checked_at_ == SteadyTime() || now - peers_checked_at_ >= kPeerCheckInterval) {
+  if (host_.IsCountDeferred()) count_began_ = now;
+  if (subscribers_.empty() || peers_checked_at_ == SteadyTime() ||
+      now - peers_checked_at_ >= kPeerCheckInterval) {
     peers_checked_at_ = now;
     for (const uint64_t copyset : host_.OtherCopysets()) subscribers_.try_emplace(copyset);
   }
   if (ready_ || !host_.tree().complete()) return;
   const bool was_counted = std::exchange(counted_, true);
-  ready_ = now - began_ > kMaxPeerSilence ||
+  ready_ = now - count_began_ > kMaxPeerSilence ||
            std::ranges::all_of(subscribers_, [](const auto& entry) { return entry.second.heard; });
   if (was_counted && !ready_) return;
   for (auto& [id, subject] : subjects_) {
@@ -261,8 +271,8 @@ void UsageAuthority::Pump() {
   for (const InodeId id : std::set(rounds_)) Settle(id);
   const SteadyTime now = host_.now();
   for (auto& [copyset, subscriber] : subscribers_) {
-    const bool due =
-        !subscriber.heard || !subscriber.updates.empty() || (!subscriber.has_quotas && !counted_);
+    const bool due = (!subscriber.heard && !host_.IsCountDeferred()) || !subscriber.updates.empty() ||
+                     (!subscriber.has_quotas && !counted_);
     if (due && !subscriber.poking && now >= subscriber.poke_at) Poke(copyset, subscriber);
   }
 }
@@ -272,11 +282,12 @@ void UsageAuthority::Poke(uint64_t copyset, Subscriber& subscriber) {
   subscriber.poke_at = host_.now() + kPokeInterval;
   proto::SyncUsageRequest request;
   request.set_poke(true);
-  host_.Send(copyset, std::move(request), [this, &subscriber](const auto& reply) {
+  request.set_wants_usage(!host_.IsCountDeferred());
+  request.set_has_quotas(host_.tree().has_quotas());
+  host_.Send(copyset, std::move(request), [this, copyset, &subscriber](const auto& reply) {
     subscriber.poking = false;
     if (reply) {
-      subscriber.has_quotas = reply->has_quotas();
-      if (!counted_) host_.Wake();
+      NoteQuotasOf(copyset, reply->has_quotas());
       return subscriber.unreachable_since.reset();
     }
     subscriber.unreachable_since = subscriber.unreachable_since.value_or(host_.now());

@@ -39,6 +39,8 @@ class UsageAuthority {
   uint64_t last_round() const { return last_round_; }
   // Returns false once every other copyset has reported that it has no quotas, or has been silent too long.
   bool PeersMayHaveQuotas() const;
+  // Records whether another copyset knows of a quota.
+  void NoteQuotasOf(uint64_t copyset, bool any);
   bool InRound(InodeId subject) const { return rounds_.contains(subject); }
   bool recalling() const { return recalling_; }  // See UsageSubscriber::recalling.
 
@@ -92,7 +94,7 @@ class UsageAuthority {
 
   UsageHost& host_;
   const SteadyTime began_ = host_.now();
-  SteadyTime peers_checked_at_{};
+  SteadyTime count_began_ = began_, peers_checked_at_{};
   std::map<InodeId, Subject> subjects_;
   std::map<uint64_t, Subscriber> subscribers_;  // By copyset.
   std::set<InodeId> rounds_;                    // The subjects whose round is running.

@@ -98,6 +98,9 @@ class UsageExchange::Incarnation final : public UsageHost, public std::enable_sh
     return conflict.empty() && !holds.IsHeld(subject);
   }
 
+  bool IsCountDeferred() const override { return exchange_.file_systems_.IsCountDeferred(fs_); }
+  void RequireCount() override { exchange_.file_systems_.RequireCount(fs_); }
+
   uint64_t CopysetOf(InodeId subject) override {
     return exchange_.peers_->CopysetOf(fs_, PartitionOf(subject));
   }
@@ -218,7 +221,7 @@ void UsageExchange::Tick() {
   wake_ |= std::exchange(polling_, false);
   wake_ |= std::erase_if(awaited_counts_, [this](FsId fs) {
              const UsageTracker* tracker = file_systems_.FindTracker(fs);
-             return tracker == nullptr || tracker->usage() != nullptr;
+             return tracker == nullptr || tracker->usage() != nullptr || file_systems_.IsCountDeferred(fs);
            }) > 0;
   const auto waiting =
       std::ranges::find_if(waiters_, [now = clock_.Steady()](const Waiter& w) { return w.deadline > now; });
@@ -262,6 +265,8 @@ void UsageExchange::Serve(const proto::SyncUsageRequest& request, const SyncDone
     return done(Fail(Code::kUnavailable, "the copyset is not tracking this file system's usage"));
   if (request.poke()) {
     current->subscriber.OnPoke(request.from_copyset_id(), request.incarnation());
+    if (request.wants_usage()) current->RequireCount();
+    if (request.has_quotas()) current->authority.NoteQuotasOf(request.from_copyset_id(), true);
     proto::SyncUsageResponse response;
     response.set_has_quotas(current->tree().has_quotas());
     done(std::move(response));

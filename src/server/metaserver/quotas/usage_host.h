@@ -37,6 +37,10 @@ class UsageHost {
   // 0. Returns true if there are none, and no move has reserved quota of `subject`. Call it until it does.
   virtual bool Recall(InodeId subject) = 0;
 
+  // See FileSystemTable::IsCountDeferred.
+  virtual bool IsCountDeferred() const { return false; }
+  virtual void RequireCount() {}
+
   virtual uint64_t CopysetOf(InodeId subject) = 0;    // Returns 0 while that is unknown.
   virtual std::vector<uint64_t> OtherCopysets() = 0;  // Of the file system.
   // Fills in the sender and sends the request to the copyset's leader. `done` does not run after the

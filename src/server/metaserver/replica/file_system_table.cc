@@ -14,13 +14,16 @@ meta::FsContext FileSystemTable::MakeContext(const meta::SuperBlock& super) {
   return {.fs = super.fs,
           .hash_seed = super.hash_seed,
           .chunk_size = super.chunk_size,
-          .encrypted = super.encrypted};
+          .encrypted = super.encrypted,
+          .root = super.root,
+          .base = super.base};
 }
 
 Status FileSystemTable::BecomeLeader() {
   RETURN_IF_ERROR(Reload());
   for (auto& [id, fs] : file_systems_) {
     ASSIGN_OR_RETURN(const bool has_quotas, UsageTracker::HasQuotas(proposals_.applied_state(), fs.super));
+    fs.count_deferred = fs.super.base.fs && !has_quotas;
     if (has_quotas && !repair_locks_.IsLocked(id)) RETURN_IF_ERROR(StartTracking(&fs));
   }
   ContinueCounting(UsageTracker::kCountSlice);
@@ -41,20 +44,20 @@ Status FileSystemTable::Reload() {
   FsId last;
   RETURN_IF_ERROR(ForEachPartition(state, [&](FsId fs, PartitionId) {
     if (fs == std::exchange(last, fs)) return true;
-    std::string value;
-    Status s = state.Get(meta::SuperBlockKey(fs), &value);
-    if (s.code() == Code::kNotFound) return true;
-    auto super = s.ok() ? meta::DecodeSuperBlock(value) : Result<meta::SuperBlock>(Fail(s));
+    const meta::FsContext context{.fs = fs};
+    auto super = meta::Reader(state, context).GetSuperBlock();
     if (!super) {
-      failure = super.error();
-      return false;
+      if (super.error().code() != Code::kNotFound) failure = super.error();
+      return failure.ok();
     }
     FileSystem& entry = found[fs];
     entry.context = MakeContext(*super);
     entry.super = *std::move(super);
+    entry.count_deferred = static_cast<bool>(entry.super.base.fs);
     if (auto old = file_systems_.find(fs); old != file_systems_.end()) {
       entry.usage = std::move(old->second.usage);
       entry.recount_polled_at = old->second.recount_polled_at;
+      entry.count_deferred = old->second.count_deferred;
       entry.context.track_usage = entry.usage.started();
     }
     return true;
@@ -71,8 +74,10 @@ std::vector<FsId> FileSystemTable::List() const {
 }
 
 const meta::FsContext& FileSystemTable::ContextOf(FsId fs) const {
+  // A request of a fork that has just been dropped must not reach the records of its origin.
+  static constexpr meta::FsContext kUnknown{.fs = FsId(0)};
   auto found = file_systems_.find(fs);
-  return found == file_systems_.end() ? default_fs_ : found->second.context;
+  return found != file_systems_.end() ? found->second.context : fs == default_fs_.fs ? default_fs_ : kUnknown;
 }
 
 // An ordinary mutation may have created the file system since the last reload.
@@ -117,8 +122,19 @@ void FileSystemTable::RecountAfterRepair(FsId fs) {
   if (found == file_systems_.end()) return;
   const auto has_quotas = UsageTracker::HasQuotas(proposals_.applied_state(), found->second.super);
   if (!found->second.usage.started() && has_quotas && !*has_quotas) return;
+  if (has_quotas != false) RequireCount(fs);
   if (Status s = StartTracking(&found->second); !s.ok())
     LogWarning("failed to count directory usage", {{"fs", fs}, {"error", s}});
+}
+
+bool FileSystemTable::IsCountDeferred(FsId fs) const {
+  const auto found = file_systems_.find(fs);
+  return found != file_systems_.end() && found->second.count_deferred;
+}
+
+void FileSystemTable::RequireCount(FsId fs) {
+  if (const auto found = file_systems_.find(fs); found != file_systems_.end())
+    found->second.count_deferred = false;
 }
 
 void FileSystemTable::ContinueCounting(size_t max_inodes) {
@@ -126,7 +142,7 @@ void FileSystemTable::ContinueCounting(size_t max_inodes) {
   for (auto& [id, fs] : file_systems_) {
     if (fs.usage.has_recount() && clock_.Steady() - fs.recount_polled_at > kAbandonRecountAfter)
       fs.usage.CancelRecount();
-    if (!fs.usage.counting()) continue;
+    if (fs.count_deferred || !fs.usage.counting()) continue;
     if (Status s = fs.usage.CountSlice(proposals_.proposed_state(), id, max_inodes); !s.ok())
       LogWarning("failed to count directory usage", {{"fs", id}, {"error", s}});
     return;
@@ -135,6 +151,7 @@ void FileSystemTable::ContinueCounting(size_t max_inodes) {
 
 Result<const UsageTree*> FileSystemTable::GetUsage(FsId id) {
   ASSIGN_OR_RETURN(FileSystem * fs, FindOrReload(id));
+  fs->count_deferred = false;
   if (!fs->usage.started()) RETURN_IF_ERROR(StartTracking(fs));
   if (fs->usage.usage() == nullptr) ContinueCounting();
   if (fs->usage.usage() == nullptr)
@@ -155,6 +172,7 @@ Result<std::vector<InodeId>> FileSystemTable::CheckUsage(FsId id, bool repair) {
 
 Result<meta::SuperBlock> FileSystemTable::PrepareQuotaChange(FsId id) {
   ASSIGN_OR_RETURN(FileSystem * fs, FindOrReload(id));
+  fs->count_deferred = false;
   if (!fs->usage.started()) {
     RETURN_IF_ERROR(StartTracking(fs));
     ContinueCounting(UsageTracker::kCountSlice);

@@ -4,6 +4,7 @@
 // The leader tracks the usage of a file system if it has quotas or spans several copysets, or from the first
 // usage query on. Counters include pending proposals. A new leader counts from scratch, which takes about 2
 // seconds per million inodes. If there are quotas, UsageExchange delays growth until it has finished.
+// A fork is tracked like any file system, but its inodes are counted only once something needs the result.
 //
 // Valid only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once
@@ -43,7 +44,7 @@ class FileSystemTable {
   FsId default_fs() const { return default_fs_.fs; }
   bool Contains(FsId fs) const { return file_systems_.contains(fs); }
   std::vector<FsId> List() const;
-  // Returns the context of the default file system if `fs` is unknown.
+  // If `fs` is neither known nor the default one, the result has the id 0.
   const meta::FsContext& ContextOf(FsId fs) const;
 
   // Returns the usage tracker, or null if the usage of the file system is not being tracked.
@@ -54,6 +55,9 @@ class FileSystemTable {
   void RestartTracking(FsId fs);
   // The holder of a repair lock does not update the counters, so call this when it is released.
   void RecountAfterRepair(FsId fs);
+  // Returns true for a fork whose usage nothing has needed yet. RequireCount ends that.
+  bool IsCountDeferred(FsId fs) const;
+  void RequireCount(FsId fs);
   // Counts the next inodes of one file system whose count is incomplete.
   void ContinueCounting(size_t max_inodes = kLargeCountSlice);
 
@@ -79,6 +83,7 @@ class FileSystemTable {
     meta::FsContext context;
     UsageTracker usage;
     SteadyTime recount_polled_at{};
+    bool count_deferred = false;
   };
 
   Result<FileSystem*> FindOrReload(FsId fs);

@@ -17,12 +17,10 @@ bool ObjectJobs::Claim(uint64_t session, FsId fs, Job job) {
 // because its record is removed only after the object.
 Result<std::vector<store::ObjectName>> ObjectJobs::ListFreed(uint64_t session, FsId fs, size_t max) {
   std::vector<store::ObjectName> names;
-  Status failure;
-  RETURN_IF_ERROR(ForEachPartition(state_, [&](FsId owner, PartitionId partition) {
-    if (owner == fs) failure = FindFreed(state_, fs, partition, &names, max);
-    return failure.ok() && names.size() < max;
-  }));
-  RETURN_IF_ERROR(failure);
+  ASSIGN_OR_RETURN(const auto partitions, ListPartitions(state_, fs));
+  for (const PartitionId partition : partitions) {
+    if (names.size() < max) RETURN_IF_ERROR(FindFreed(state_, fs, partition, &names, max));
+  }
   if (!names.empty() && !Claim(session, fs, Job::kDelete)) names.clear();
   return names;
 }

@@ -4,6 +4,7 @@
 
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "meta/copyset/fork_calls.h"
 #include "meta/copyset/space.h"
 #include "meta/copyset/usage_tracker.h"
 #include "meta/model/keys.h"
@@ -16,7 +17,8 @@ namespace {
 
 // The mutation of ReplicatedCopyset::Format.
 Status AddPartitions(meta::Txn& txn, const meta::SuperBlock& super,
-                     const std::vector<PartitionId>& partitions, uint32_t uid, uint32_t gid) {
+                     const std::vector<PartitionId>& partitions,
+                     const std::function<Status(PartitionId)>& start) {
   std::string value;
   const Status found = txn.view().Get(meta::SuperBlockKey(super.fs), &value);
   if (!found.ok() && found.code() != Code::kNotFound) return found;
@@ -27,8 +29,7 @@ Status AddPartitions(meta::Txn& txn, const meta::SuperBlock& super,
       if (present.ok()) continue;
       if (present.code() != Code::kWrongPartition) return present;
     }
-    txn.Set(meta::PartitionKey(super.fs, partition), meta::EncodePartition({}));
-    if (partition == PartitionId(0)) meta::MakeRoot(txn, 0755, uid, gid);
+    RETURN_IF_ERROR(start(partition));
   }
   if (!fs_exists) {
     txn.Set(meta::SuperBlockKey(super.fs), meta::EncodeSuperBlock(super));
@@ -147,16 +148,17 @@ void ReplicatedCopyset::RunMaintenance() {
       Mutate(drop.first, [op = drop.second](meta::Txn& txn) { return op.Evaluate(txn); }, [](const auto&) {});
   }
   if (!sessions_.in_grace_period()) orphans_.Scan();
-  if (!file_systems_.default_fs()) PurgeDroppedTenants();
+  PurgeDroppedTenants();
 }
 
 void ReplicatedCopyset::DropTenant(FsId fs, std::function<void(Status)> done) {
   if (!proposals_.leads()) return done(Code::kNotLeader);
   const auto tenant = meta::FindTenant(proposals_.proposed_state(), fs);
   if (!tenant) return done(tenant.error().code() == Code::kNotFound ? Status() : tenant.error());
-  const Status rejected = proposals_.Propose(meta::DropTenant(*tenant), [this, done](const Status& s) {
-    done(s.ok() ? file_systems_.Reload() : s);
-  });
+  kv::WriteBatch batch = meta::DropTenant(*tenant);
+  if (Status s = ReleaseBase(proposals_.proposed_state(), fs, &batch); !s.ok()) return done(s);
+  const Status rejected =
+      proposals_.Propose(batch, [this, done](const Status& s) { done(s.ok() ? file_systems_.Reload() : s); });
   if (!rejected.ok()) done(rejected);
 }
 
@@ -194,7 +196,8 @@ void ReplicatedCopyset::FenceEvictedClients() {
 
 void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions,
                                uint32_t uid, uint32_t gid, std::function<void(Status)> done,
-                               const std::optional<meta::Tenant>& tenant) {
+                               const std::optional<meta::Tenant>& tenant,
+                               const proto::FormatCopysetRequest::Fork& fork) {
   if (!proposals_.leads()) return done(Code::kNotLeader);
   if (meta::FindTenant(proposals_.proposed_state(), super.fs).value_or(meta::Tenant()).dropped)
     return done({Code::kNotPermitted, fmt::format("file system {} has been deleted", super.fs)});
@@ -207,7 +210,12 @@ void ReplicatedCopyset::Format(meta::SuperBlock super, const std::vector<Partiti
   // Mutate cannot be used, because file_systems_ has no context for the new file system yet.
   const meta::FsContext context = FileSystemTable::MakeContext(super);
   meta::Txn txn(proposals_.proposed_state(), context, clock_.Wall());
-  Status s = AddPartitions(txn, super, partitions, uid, gid);
+  Status s = AddPartitions(txn, super, partitions, [&](PartitionId partition) {
+    if (super.base.fs) return StartForkPartition(txn, proposals_.applied_state(), partition, fork);
+    txn.Set(meta::PartitionKey(super.fs, partition), meta::EncodePartition({}));
+    if (partition == PartitionId(0)) meta::MakeRoot(txn, 0755, uid, gid);
+    return Status();
+  });
   if (tenant && !txn.empty()) txn.Set(meta::TenantKey(super.fs), meta::EncodeTenant(*tenant));
   auto reload = [this, done, fs = super.fs, added = !txn.empty()](const Status& result) {
     const Status reloaded = result.ok() ? file_systems_.Reload() : result;
@@ -267,15 +275,13 @@ Status ReplicatedCopyset::Drain(FsId fs, bool recall) {
   // Draining begins only afterward, because a slow holder must not stop the transactions of others.
   if (recall) RETURN_IF_ERROR(RecallAllDelegations(fs));
   delegation_table_.BeginDraining();
-  Status s;
-  RETURN_IF_ERROR(ForEachPartition(proposals_.proposed_state(), [&](FsId owner, PartitionId partition) {
-    bool prepared = false;
-    if (s.ok() && owner == fs)
-      s = meta::ForEachIntent(ProposedState(fs), partition, [&](auto&, auto&) { return !(prepared = true); });
-    if (prepared) s = {Code::kUnavailable, "cross-partition transactions are in progress; retry"};
-    return s.ok();
-  }));
-  return s;
+  ASSIGN_OR_RETURN(const auto partitions, ListPartitions(proposals_.proposed_state(), fs));
+  for (bool prepared = false; const PartitionId partition : partitions) {
+    RETURN_IF_ERROR(
+        meta::ForEachIntent(ProposedState(fs), partition, [&](auto&, auto&) { return !(prepared = true); }));
+    if (prepared) return {Code::kUnavailable, "cross-partition transactions are in progress; retry"};
+  }
+  return {};
 }
 
 void ReplicatedCopyset::PinState(PinOwner owner, uint64_t session, Duration max_pause, bool recall,

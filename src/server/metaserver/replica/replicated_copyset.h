@@ -146,9 +146,11 @@ class ReplicatedCopyset final : private CopysetStateMachine::Observer {
 
   // Adds the given partitions of file system super.fs to this copyset. Partition 0 comes with the root
   // directory, which gets `uid` and `gid`. The call is idempotent. Fails with kExists if the
-  // partitions already exist under another UUID. A shared copyset needs `tenant`.
+  // partitions already exist under another UUID. A shared copyset needs `tenant`. A fork needs that and
+  // `fork`, and inherits its root.
   void Format(meta::SuperBlock super, const std::vector<PartitionId>& partitions, uint32_t uid, uint32_t gid,
-              std::function<void(Status)> done, const std::optional<meta::Tenant>& tenant = {});
+              std::function<void(Status)> done, const std::optional<meta::Tenant>& tenant = {},
+              const proto::FormatCopysetRequest::Fork& fork = {});
   // Makes a tenant inaccessible. RunMaintenance then deletes its records. Succeeds if there is no such
   // tenant.
   void DropTenant(FsId fs, std::function<void(Status)> done);

@@ -68,23 +68,26 @@ Status CopysetStateMachine::ApplyEntries(std::span<const raft::Entry> entries) {
     raft::MemberChange change;
     const bool data = e.kind == raft::EntryKind::kData;
     if (!data && raft::DecodeChange(payload, &change)) (void)raft::ApplyChange(change, &position.members);
+    bool changes_markers = false;
     if (data) {
       if (auto verified = kv::WriteBatch::Verify(payload); !verified) return verified.error();
-      ASSIGN_OR_RETURN(const auto changes, versions_.Prepare(*store_, payload));
+      ASSIGN_OR_RETURN(const auto changes, versions_.Prepare(view_, payload));
+      changes_markers = changes.changes_markers;
       if (!changes.records.empty()) payload = with_versions.append(payload).append(changes.records.encoded());
       if (observer_ != nullptr) observer_->BeforeApply(payload);
     }
     if (position == position_) {
       RETURN_IF_ERROR(store_->Apply(data ? payload : std::string_view(), e.index));
-      continue;
+    } else {
+      // The new position must be stored atomically with the entry.
+      position.index = e.index;
+      std::string encoded(PositionBatch(position).encoded());
+      if (data) encoded.append(payload);
+      RETURN_IF_ERROR(store_->Apply(encoded, e.index));
+      position_ = std::move(position);
+      if (background_jobs_ > 0) positions_.push_back(position_);
     }
-    // The new position must be stored atomically with the entry.
-    position.index = e.index;
-    std::string encoded(PositionBatch(position).encoded());
-    if (data) encoded.append(payload);
-    RETURN_IF_ERROR(store_->Apply(encoded, e.index));
-    position_ = std::move(position);
-    if (background_jobs_ > 0) positions_.push_back(position_);
+    if (changes_markers) view_.Reset();
   }
   return {};
 }
@@ -167,6 +170,7 @@ void CopysetStateMachine::Restore(std::unique_ptr<raft::CheckpointSink> sink,
     if (!*installed) return done(installed->error());
     std::swap(store_, **installed);
     versions_.Reset();
+    view_.Reset();
     checkpoint_ = position_ = meta;
     ++background_jobs_;
     background_.Run([this, installed] { files_->Discard(std::move(**installed)); },

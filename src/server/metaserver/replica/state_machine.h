@@ -23,7 +23,7 @@
 #include "common/base/status.h"
 #include "meta/copyset/engine.h"
 #include "meta/kv/store.h"
-#include "meta/model/snapshots.h"
+#include "meta/model/forks.h"
 #include "server/metaserver/replica/background.h"
 #include "server/metaserver/replica/state_files.h"
 #include "server/raft/seams.h"
@@ -55,6 +55,7 @@ class CopysetStateMachine final : public raft::StateMachine {
   void set_observer(Observer* observer) { observer_ = observer; }
 
   // The applied state. Restore replaces the store, so do not retain this reference; retain view() instead.
+  // Only view() shows the records that forks inherit.
   const kv::KVStore& store() const { return *store_; }
   const kv::View& view() const { return view_; }
   const meta::VersionIndex& version_index() const { return versions_.index(); }
@@ -111,7 +112,8 @@ class CopysetStateMachine final : public raft::StateMachine {
   const MetaEngine engine_;
   const std::unique_ptr<StateFiles> files_;
   std::unique_ptr<kv::KVStore> store_;
-  const CurrentStoreView view_{store_};
+  const CurrentStoreView stored_{store_};
+  meta::ForkView view_{stored_};
   meta::VersionKeeper versions_;
   Observer* observer_ = nullptr;
 

@@ -1,0 +1,275 @@
+"""Forks, alone and together with the other features. See docs/forks.md."""
+import errno
+import os
+import shutil
+
+import pytest
+
+from harness.cluster import Cluster
+from harness.control import send_command
+from harness.sandbox import ANY_FAILURE
+from harness.util import (MIB, describe_tree, files_below, fill_tree, has_data, long, partition_of, raises_errno,
+                          total_space, wait_until, write_in_synced_pieces, write_synced)
+
+DATA = os.urandom(3 * MIB)
+
+
+def fork(base, source, suffix, *options, **run_options):
+    """Forks the path `source` of the file system `base`. The commands of the result use its first token."""
+    fs = base.cluster.fs(base.box, f"{base.name}-{suffix}")
+    fs.store = base.store
+    fs.env["CURVEFS_TOKEN"] = base.json("fork", source, fs.name, *options, **run_options).get("token")
+    return fs
+
+
+def identities(root):
+    return {str(path.relative_to(root)): (st.st_ino, st.st_ctime_ns, st.st_mtime_ns, st.st_nlink)
+            for path in root.rglob("*") for st in [path.lstat()]}
+
+
+def scramble(root, tag):
+    """Changes a tree from fill_tree in every way, and returns its description."""
+    root = root / ""
+    write_synced(root / f"new-{tag}", tag.encode() * MIB)
+    with open(root / "d0/large", "r+b") as file:
+        file.seek(1000)
+        file.write(tag.encode() * 200_000)
+        os.fsync(file.fileno())
+    os.setxattr(root / "d0/large", "user.tag", tag.encode())
+    (root / "d1").rename(root / f"d0/moved-{tag}")
+    os.link(root / "d0/large", root / f"d0/moved-{tag}/second")
+    shutil.rmtree(root / "d2")
+    (root / "d1").mkdir()
+    (root / "d2").mkdir()
+    os.sync()
+    return describe_tree(root)
+
+
+def objects_of_forks(fs):
+    ids = [int(path.name.split("_")[0]) for path in files_below(fs.store / "objects") if path.name[0].isdigit()]
+    return [i for i in ids if 1 << 61 <= i < 1 << 62 or i >= (1 << 63) + (1 << 49)]
+
+
+@pytest.mark.parametrize("partitions, subdir", [(3, "tree"), long(1, ""), long(3, "")])
+def test_neither_side_sees_the_changes_of_the_other(box, cluster, partitions, subdir):
+    fs = cluster.create_fs(box, "--partitions", partitions, "--trash", "1d")
+    origin = fs.mount()
+    tree = origin / subdir
+    fill_tree(tree)
+    before, numbers = describe_tree(tree), identities(tree)
+    child = fork(fs, tree, "child")
+    in_origin = scramble(tree, "o")
+    first, second = child.mount(), child.mount()
+    assert describe_tree(first.path) == before and identities(first.path) == numbers
+    assert box.json("fork", "diff", first) == []
+    in_child = scramble(first, "c")
+    assert describe_tree(second.path) == in_child and describe_tree(tree) == in_origin
+    changes = {(row["change"], row["path"].strip("/")) for row in box.json("fork", "diff", second)}
+    assert {("+", "new-c"), ("R", "d0/moved-c"), ("M", "d0/large")} <= changes
+
+    grandchild = fork(child, first, "child")
+    scramble(first, "d")
+    with grandchild.mount() as mount:
+        assert describe_tree(mount.path) == in_child
+        scramble(mount, "g")
+    for member in fs, child, grandchild:
+        member.assert_clean_after_gc()
+    rows = wait_until(lambda: (rows := fs.json("fork", "list", fs.name)) and all(row["added_bytes"] for row in rows) and rows,
+                      "the forks report their data")
+    assert [(row["name"], row["origin"]) for row in rows] == [(child.name, fs.name), (grandchild.name, child.name)]
+
+    first.umount()
+    fs.curvefs("fork", "delete", child.name, code=ANY_FAILURE, says="mounted")
+    second.umount()
+    fs.curvefs("fork", "delete", child.name, code=ANY_FAILURE, says=grandchild.name)
+    for member in grandchild, child:
+        fs.curvefs("fork", "delete", member.name)
+    wait_until(lambda: not objects_of_forks(fs), "the objects of the forks are deleted")
+    assert describe_tree(tree) == in_origin
+    fs.fsck()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("source", ["tree", ".snapshots/s/tree", "tree/.snapshots/t"])
+def test_nothing_in_the_origin_damages_a_fork(box, cluster, source):
+    fs = cluster.create_fs(box, "--partitions", 2)
+    origin = fs.mount()
+    box.curvefs("snapshot", "create", origin, "empty")
+    fill_tree(origin / "tree")
+    write_in_synced_pieces(origin / "tree/pieces", DATA, MIB // 8)
+    os.link(origin / "tree/pieces", origin / "outside")
+    box.curvefs("snapshot", "create", origin, "s")
+    box.curvefs("snapshot", "create", origin / "tree", "t")
+    before = describe_tree(origin / "tree")
+    child = fork(fs, origin / source, "child")
+    box.curvefs("compact", origin)
+    box.curvefs("snapshot", "delete", origin, "s")
+    box.curvefs("snapshot", "delete", origin / "tree", "t")
+    box.curvefs("snapshot", "rollback", origin, "empty")
+    for row in box.json("snapshot", "list", origin):
+        box.curvefs("snapshot", "delete", origin, row["name"])
+    fs.assert_clean_after_gc()
+    with child.mount() as mount:
+        assert describe_tree(mount.path) == before
+        (mount / "pieces").unlink()
+    child.assert_clean_after_gc()
+    assert child.json("fsck", "--repair", child.url)["repaired"] == 0
+    fs.curvefs("fs", "delete", fs.name, "--yes", code=ANY_FAILURE)
+    fs.curvefs("fork", "delete", child.name)
+    wait_until(lambda: fs.object_count() == 0, "the origin releases what it has retained for the fork", timeout=120)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("subdir", ["", "tree"])
+def test_fork_has_a_capacity_snapshots_and_a_trash(box, cluster, subdir):
+    fs = cluster.create_fs(box, "--partitions", 2, "--trash", "1d")
+    origin = fs.mount()
+    (origin / "tree").mkdir()
+    write_synced(origin / subdir / "file", DATA)
+    child = fork(fs, origin / subdir, "child", "--capacity", "8M")
+    mount = child.mount()
+    wait_until(lambda: total_space(mount) == 8 * MIB, "df shows the capacity")
+    with raises_errno(errno.ENOSPC, errno.EDQUOT):
+        write_synced(mount / "large", 3 * DATA)
+    (mount / "large").unlink()
+    child.update("--capacity", "1G")
+    box.curvefs("snapshot", "create", mount, "s")
+    (mount / "file").unlink()
+    assert has_data(mount / ".snapshots/s/file", DATA) and os.listdir(mount / ".trash")
+    box.curvefs("trash", "restore", mount / "file")
+    write_synced(mount / "file", 3 * DATA)
+    box.curvefs("snapshot", "rollback", mount, "s")
+    box.curvefs("snapshot", "delete", mount, "s")
+    mount.upgrade()
+    assert has_data(mount / "file", DATA)
+    child.fsck()
+
+
+@pytest.mark.long
+def test_limits_and_expiry(box, cluster_fs, mount):
+    box.curvefs("fork", mount, "alone", code=ANY_FAILURE, says="need a cluster")
+    fs, origin = cluster_fs, cluster_fs.mount()
+    write_synced(origin / "file", DATA)
+    box.curvefs("fork", origin / "file", "x", code=ANY_FAILURE, says="Not a directory")
+    box.curvefs("fork", origin, fs.name, code=ANY_FAILURE, says="already exists")
+    box.run("unshare", "--pid", "--fork", box.program("curvefs"), "fork", origin, "x", code=ANY_FAILURE, says="container")
+    deepest = fs
+    for _ in range(8):
+        deepest = fork(deepest, deepest.name, "x", "--ttl", "10s")
+    with deepest.mount() as held:
+        fs.curvefs("fork", held, "deeper", code=ANY_FAILURE, says="nested")
+        fork(fs, origin, "brief", "--ttl", "1s")
+        wait_until(lambda: len(fs.json("fork", "list", fs.name)) == 8, "the fork expires")
+        assert has_data(held / "file", DATA)
+    wait_until(lambda: not fs.json("fork", "list", fs.name), "the chain expires", timeout=120)
+
+
+@pytest.mark.long
+def test_tenant_forks_only_its_own_directory(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 3, "--require-token")
+    admin = fs.mount("--token-file", fs.create_token("admin")[1])
+    fill_tree(admin / "tenant/tree")
+    fill_tree(admin / "other")
+    box.curvefs("quota", "set", admin / "tenant", "--bytes", "100M")
+    box.curvefs("snapshot", "create", admin, "s")
+    token_id, token = fs.create_token("tenant", "--subdir", "/tenant")
+    tenant = fs.mount("--token-file", token)
+    reader = fs.mount("--token-file", fs.create_token("reader", "--subdir", "/tenant", "--read-only")[1])
+    assert "error" in send_command(tenant, "fork_create", inode=(admin / "other").stat().st_ino, name="eA==")
+    box.curvefs("fork", reader / "tree", "x", code=ANY_FAILURE, says="snapshots")
+    expected = describe_tree(tenant / "tree")
+    for suffix, source in ("read", reader / ".snapshots/s/tree"), ("live", tenant / "tree"):
+        child = fork(fs, source, suffix)
+        fs.assert_mount_fails(env=child.env, code=ANY_FAILURE)
+        with child.mount() as mount:
+            assert describe_tree(mount.path) == expected
+            wait_until(lambda: total_space(mount) == 100 * MIB, "the fork has the tenant's quota")
+            changed = scramble(mount, "t")
+            assert box.json("fork", "diff", mount)
+            with fork(child, mount, "again").mount() as again:
+                assert describe_tree(again.path) == changed
+        child.curvefs("fsck", child.url, code=ANY_FAILURE)
+        child.fsck("--token-file", child.create_token(suffix, "--trust-client")[1])
+    fs.curvefs("fs", "token", "revoke", fs.name, token_id)
+    tenant.kill()
+    wait_until(lambda: not child.json("fs", "token", "list", child.name)[1:], "the fork loses the tenant's token")
+
+
+@pytest.mark.long
+def test_forks_share_caches(box, cluster, s3):
+    fs = cluster.create_fs(box, *s3.options, data="s3://bucket/fs", name="cached")
+    with fs.mount() as mount:
+        (mount / "dir").mkdir()
+        write_synced(mount / "dir/file", DATA)
+        forks = [fork(fs, mount / "dir", i) for i in range(2)]
+    origin = fs.mount("--cache-dir", box / "cache", "--cache-group", "g")
+    box.curvefs("warmup", origin)
+    before = origin.counter("store_get_bytes")
+    for child, options in zip(forks, (["--cache-dir", box / "cache"], ["--cache-group", "g"])):
+        with child.mount(*options) as mount:
+            assert has_data(mount / "file", DATA)
+            assert mount.counter("store_get_bytes") == 0 and origin.counter("store_get_bytes") == before
+
+
+@pytest.mark.long
+def test_family_is_restored_from_the_bucket_alone(box, private_cluster, s3):
+    box.env.update(CURVEFS_PASSPHRASE="secret")
+    fs = private_cluster.fs(box, "family")
+    key = fs.json("fs", "create", fs.name, "--data", "s3://bucket/fs", *s3.options, "--partitions", 2, "--require-token")["recovery_key"]
+    fs.env["CURVEFS_TOKEN"] = fs.create_token("admin")[1].read_text().strip()
+    with fs.mount() as origin:
+        fill_tree(origin / "tree")
+        box.curvefs("snapshot", "create", origin, "s")
+        whole, part = fork(fs, origin / ".snapshots/s", "whole"), fork(fs, origin / "tree", "part")
+        box.curvefs("snapshot", "delete", origin, "s")
+        scramble(origin / "tree", "o")
+        box.curvefs("backup", "create", origin)
+    with whole.mount() as mount:
+        scramble(mount / "tree", "w")
+        box.curvefs("backup", "create", mount)
+        box.curvefs("snapshot", "create", mount / "tree", "inner")
+        nested = fork(whole, mount / "tree", "nested")
+        scramble(mount / "tree", "x")
+        box.curvefs("backup", "create", mount)
+        box.curvefs("backup", "verify", mount)
+    expected = {}
+    for member in fs, whole, part, nested:
+        with member.mount() as mount:
+            if member in (part, nested):
+                scramble(mount, "p")
+            expected[member] = describe_tree(mount.path)
+
+    def is_backed_up(member):
+        state = next(row for row in private_cluster.status()["file_systems"] if row["name"] == member.name)["backups"]
+        return state["age_seconds"] is not None and state["lag_seconds"] == 0
+    for member in part, nested:
+        admin = member.create_token(member.name, "--trust-client")[1]
+        member.curvefs("backup", "create", member.name, "--token-file", admin)
+    private_cluster.down()
+    shutil.rmtree(private_cluster.dir)
+
+    recovered = Cluster(box).up_small()
+    restored = recovered.json("restore", "--from", "s3://bucket/fs", *s3.options, "--takeover", "--recovery-key-file", box.write("key", key))
+    assert sorted(restored["forks"]) == sorted([whole.name, part.name, nested.name])
+    for member, tree in expected.items():
+        copy = recovered.fs(box, member.name)
+        copy.env["CURVEFS_TOKEN"] = copy.create_token(f"new-{member.name}", *["--trust-client"] * (member is not fs))[1].read_text().strip()
+        copy.assert_clean_after_gc()
+        with copy.mount(env={"CURVEFS_TOKEN": member.env["CURVEFS_TOKEN"]}) as mount:
+            assert describe_tree(mount.path) == tree
+            write_synced(mount / "after", DATA)
+            if member is whole:
+                assert (mount / "tree/.snapshots/inner/new-w").exists() and box.json("fork", "diff", mount)
+        copy.fsck()
+
+
+@pytest.mark.parametrize("depth", [long(1), long(2)])
+def test_conformance(box, cluster, depth):
+    member = cluster.create_fs(box, "--partitions", 2)
+    for level in range(depth):
+        with member.mount() as mount:
+            fill_tree(mount / "tree")
+            member = fork(member, mount / "tree", level)
+    with member.mount("-o", "suid,dev") as mount:
+        box.run(box.program("test/posix/posix_conformance"), "--here", mount, timeout=None)
+    member.fsck()
