@@ -25,18 +25,19 @@ class FamilyMemberStore final : public ForwardingStore {
   Result<ObjectStat> Stat(const ObjectName& name) override { return inner_->Stat(Stored(name)); }
   Result<Timestamp> WrittenAt(const ObjectName& name) override { return inner_->WrittenAt(Stored(name)); }
   Status Sync(std::span<const ObjectName> names) override {
-    return number_ == 0 ? inner_->Sync(names) : inner_->Sync(OwnStored(names));
+    return number_ == 0 ? inner_->Sync(names) : inner_->Sync(Stored(names));
   }
   // A fork frees inherited objects like its own, and a hostile client can make it free any other.
   Status DeleteMany(std::span<const ObjectName> names) override {
-    const std::vector<ObjectName> own = OwnStored(names);
+    std::vector<ObjectName> own = Stored(names);
+    std::erase_if(own, [&](const ObjectName& name) { return ForkNumberOf(name.object_id) != number_; });
     return own.empty() ? Status() : inner_->DeleteMany(own);
   }
 
   // Starts a new listing wherever the objects of other members begin.
   Status ListDetails(ObjectId from, const ObjectVisitor& visit, uint64_t* foreign) override {
     if (foreign != nullptr) *foreign = 0;
-    for (std::optional<ObjectId> next = NextOwnId(Stored({from}).object_id); next;) {
+    for (std::optional<ObjectId> next = NextOwnId(Stored(ObjectName{from}).object_id); next;) {
       uint64_t skipped = 0;
       const auto filter = [&](const ObjectDetails& object) {
         if (ForkNumberOf(object.name.object_id) != number_)
@@ -61,13 +62,10 @@ class FamilyMemberStore final : public ForwardingStore {
     return name;
   }
 
-  std::vector<ObjectName> OwnStored(std::span<const ObjectName> names) const {
-    std::vector<ObjectName> own;
-    for (const ObjectName& name : names) {
-      if (ObjectName stored = Stored(name); ForkNumberOf(stored.object_id) == number_)
-        own.push_back(std::move(stored));
-    }
-    return own;
+  std::vector<ObjectName> Stored(std::span<const ObjectName> names) const {
+    std::vector<ObjectName> stored;
+    for (const ObjectName& name : names) stored.push_back(Stored(name));
+    return stored;
   }
 
   // Returns the lowest id of this member from `id` on.

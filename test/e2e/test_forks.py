@@ -1,14 +1,17 @@
 """Forks, alone and together with the other features. See docs/forks.md."""
 import errno
+import itertools
 import os
 import shutil
 
 import pytest
 
+from harness.bucket import Prefix
 from harness.cluster import Cluster
 from harness.control import send_command
+from harness.s3 import start_test_server
 from harness.sandbox import ANY_FAILURE
-from harness.util import (MIB, describe_tree, files_below, fill_tree, has_data, long, partition_of, raises_errno,
+from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, raises_errno,
                           total_space, wait_until, write_in_synced_pieces, write_synced)
 
 DATA = os.urandom(3 * MIB)
@@ -238,10 +241,6 @@ def test_family_is_restored_from_the_bucket_alone(box, private_cluster, s3):
             if member in (part, nested):
                 scramble(mount, "p")
             expected[member] = describe_tree(mount.path)
-
-    def is_backed_up(member):
-        state = next(row for row in private_cluster.status()["file_systems"] if row["name"] == member.name)["backups"]
-        return state["age_seconds"] is not None and state["lag_seconds"] == 0
     for member in part, nested:
         admin = member.create_token(member.name, "--trust-client")[1]
         member.curvefs("backup", "create", member.name, "--token-file", admin)
@@ -263,7 +262,39 @@ def test_family_is_restored_from_the_bucket_alone(box, private_cluster, s3):
         copy.fsck()
 
 
-@pytest.mark.parametrize("depth", [long(1), long(2)])
+@pytest.mark.long
+def test_servers_replicate_a_fork_of_imported_data(box, private_cluster, s3):
+    other, source = start_test_server(box), Prefix(s3, "source")
+    source.update({"imported": DATA})
+    fs = private_cluster.create_fs(box, *s3.options, data="s3://bucket/fs")
+    fs.curvefs("backup", "schedule", fs.name, "--every", "1s")
+    fs.curvefs("replica", "add", fs.name, "s3://bucket/replica", *other.options)
+    with fs.mount() as origin:
+        box.curvefs("import", source.url, origin / "tree")
+        fill_tree(origin / "tree")
+        child = fork(fs, origin / "tree", "child")
+        shutil.rmtree(origin / "tree")
+    with child.mount() as mount:
+        assert has_data(mount / "imported", DATA)
+        box.curvefs("export", mount, "s3://bucket/exported")
+        assert Prefix(s3, "exported")["imported"] == DATA
+        (mount / "imported").unlink()
+        expected = scramble(mount, "c")
+    child.fsck()
+    copies = (f"copy{i}" for i in itertools.count())
+
+    def is_restored():
+        name = next(copies)
+        fs.curvefs("restore", "--from", "s3://bucket/replica", *other.options, name, "--allow-missing-objects")
+        with private_cluster.fs(box, f"{name}-{child.name}").mount() as restored:
+            return describe_tree(restored.path) == expected
+    wait_until(is_restored, "the replica has the fork", retry_on=AssertionError, interval=2)
+    fs.curvefs("fork", "delete", child.name)
+    wait_until(lambda: not any(key.startswith("objects/2") for key in Prefix(other, "replica").keys() | Prefix(s3, "fs").keys()),
+               "both stores lose the objects of the fork")
+
+
+@pytest.mark.parametrize("depth", [full(1), long(2)])
 def test_conformance(box, cluster, depth):
     member = cluster.create_fs(box, "--partitions", 2)
     for level in range(depth):

@@ -7,6 +7,7 @@ import pytest
 
 from harness import system
 from harness.containers import ROOT
+from harness.hosts import Site
 from harness.s3 import ACCESS_KEY, SECRET_KEY
 from harness.util import GUEST, describe_tree, fill_tree, require_fuse, require_programs
 
@@ -70,3 +71,19 @@ def test_migration_preserves_the_tree(box, mount):
     # The size of a directory depends on the file system.
     old, new = ({path: entry[:4] + entry[5:] for path, entry in describe_tree(top).items()} for top in (box / "old", mount.path))
     assert old == new
+
+
+@pytest.mark.long
+def test_each_job_gets_a_fork(box):
+    require_programs("make")
+    with system.new_network():
+        site = Site(box)
+        mount = site.client(site.create_fs("home")).mount()
+        (mount / "project/out").mkdir(parents=True)
+        (mount / "project/Makefile").write_text("all:\n\techo $(JOB) >> out/log\n")
+        script = re.search(r"^```sh\n(.*?)^```", (ROOT / "docs/forks.md").read_text(), re.M | re.S)[1]
+        box.run("bash", "-ec", f"cd {box.path}; {script}", timeout=300,
+                env={"PATH": f"{box.build_dir}:{os.environ['PATH']}", "MNT": mount, "CURVEFS_STATE_DIR": box / "jobs"})
+        assert [(mount / f"results/{job}/log").read_text() for job in range(1, 21)] == [f"{job}\n" for job in range(1, 21)]
+        assert not os.listdir(mount / "project/out") and site.first.json("fork", "list") == []
+        mount.umount()

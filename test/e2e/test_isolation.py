@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness.util import describe_tree, fill_tree, fsync, has_data, partition_of, read_log, write_synced
+from harness.util import describe_tree, fill_tree, fsync, has_data, partition_of, read_log, wait_until, write_synced
 
 MARKER = b"SECRET"  # as in hostile_tenant.cc
 MARKER_TIME = int.from_bytes(MARKER + b"\0\x10", "little")
@@ -140,3 +140,33 @@ def test_hostile_tenant_harms_only_itself(box, private_cluster, scale, seed):
     assert [mount.serving_pid() for mount in (admin, victim)] == [admin.pid, victim.pid]
     assert not any("a helper process has stopped" in read_log(log) for log in (private_cluster.dir / "log").iterdir())
     assert [row["findings"] for row in private_cluster.status()["checks"] if row["name"] == "holdings"] == [[]]
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+def test_hostile_tenant_in_a_fork_harms_only_that(box, private_cluster, scale, seed):
+    fs = private_cluster.create_fs(box, "--partitions", 3, "--trash", "1d", "--require-token")
+    full_token = fs.create_token("admin")[1]
+    admin = fs.mount("--token-file", full_token)
+    for name in "hostile", "victim":
+        (admin / name).mkdir()
+        populate(box, admin / name)
+    add_markers(admin / "victim")
+    os.utime(admin, ns=(MARKER_TIME, MARKER_TIME))
+    with fs.mount("--token-file", fs.create_token("tenant", "--subdir", "/hostile")[1]) as tenant:
+        tokens = {name: box.json("fork", tenant, name)["token"] for name in ("attacked", "sibling")}
+    fork, sibling = private_cluster.fs(box, "attacked"), private_cluster.fs(box, "sibling")
+    with sibling.mount(env={"CURVEFS_TOKEN": tokens["sibling"]}) as mount:
+        write_synced(mount / "own", MARKER * 100_000)
+        in_sibling = describe_tree(mount.path)
+    add_markers(admin / "hostile")
+    before, pids = describe_tree(admin.path), private_cluster.pids()
+    box.run(box.program("test/e2e/hostile_tenant"), seed, scale(20_000, 3_000_000), fork.info()["id"], (admin / "hostile").stat().st_ino,
+            tokens["attacked"], fork.create_token("survey", "--trust-client")[1].read_text().strip(),
+            *(f"{copyset}={fs.replica_addresses(copyset)[0]}" for copyset in fs.copysets()), timeout=scale(200, 3000))
+    fs.curvefs("fork", "delete", fork.name)
+    wait_until(lambda: len(fs.json("fs", "list")) == 2, "the fork and its objects are gone")
+    assert describe_tree(fs.mount("--token-file", full_token).path) == before
+    assert describe_tree(sibling.mount(env={"CURVEFS_TOKEN": tokens["sibling"]}).path) == in_sibling
+    fs.fsck("--token-file", full_token)
+    assert private_cluster.pids() == pids

@@ -166,12 +166,12 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
   user.identity = vfs::ControlUser{12345, {}};
   EXPECT_EQ(AllowedRequests(*fs_, reader, kRootInode),
             " remount probe losses locks:inode warmup:inodes:threads:check quota_get:inode:uid:gid"
-            " quota_list quota_report quota_check snapshot_list:inode snapshot_diff:old:new:inode"
+            " quota_list quota_report quota_check snapshot_list:inode snapshot_diff:old:new:origin:inode"
             " snapshot_schedule:inode schedule"
             " backup_list:id:verify trash_list:path");
   EXPECT_EQ(AllowedRequests(*fs_, user, kRootInode),
             " clone:source:parent:name:target empty_tree:inode:uid:snapshots snapshot_create:inode:name"
-            " snapshot_delete:inode:name snapshot_list:inode snapshot_diff:old:new:present:inode"
+            " snapshot_delete:inode:name snapshot_list:inode snapshot_diff:old:new:present:origin:inode"
             " snapshot_rollback:inode:entry:name:dry_run snapshot_schedule:inode:hourly:daily:weekly"
             " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 
@@ -184,8 +184,9 @@ TEST_F(ControlTest, RestrictedSendersGetOnlyListedCommandsAndOperands) {
       AllowedRequests(*fs_, FakeControlSender(), outside),
       " remount probe losses locks trace:milliseconds warmup:threads:check:evict compact clone:name:target"
       " empty_tree:uid:snapshots quota_get quota_set:bytes:inodes quota_list snapshot_create:name"
-      " snapshot_delete:name snapshot_list snapshot_diff:old:new:present"
+      " snapshot_delete:name snapshot_list snapshot_diff:old:new:present:origin"
       " snapshot_rollback:entry:name:dry_run snapshot_schedule:hourly:daily:weekly"
+      " fork_create:name:ttl_s:capacity:inodes fork_delete:name"
       " trash_list:path trash_restore:path:since_ns:age_ns trash_empty:path");
 }
 

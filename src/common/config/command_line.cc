@@ -161,7 +161,8 @@ ParsedCommandLine ParseCommandLine(Command& root, std::vector<std::string> words
       help = true;
     } else if (const auto found = FindSubcommand(*parsed.command, words.front())) {
       parsed.command = *found;
-    } else if (!help && !parsed.command->default_command().empty()) {
+    } else if (!help && !parsed.command->default_command().empty() &&
+               (words.size() > 1 || words.front().contains('/'))) {
       break;
     } else {
       parsed.error = found.error();

@@ -587,7 +587,7 @@ void AddForkCommand(Command& parent) {
       "copies "
       "neither data nor metadata, and neither side sees the other's later changes. The word 'create' can be "
       "left out.");
-  group.AddExample("curvefs mount \"$(curvefs fork /mnt/project job-1 --ttl 2h)\" /work");
+  group.AddExample("curvefs fork /mnt/project job-1 --ttl 2h");
   group.SetDefaultCommand("create");
   Command& create =
       AddPathCommand(group, args, "create", "Create a fork, and print what mounts it", &RunForkCreate,

@@ -185,7 +185,7 @@ std::vector<const proto::FsInfo*> LineageOf(const State& state, const proto::FsI
 std::vector<const proto::FsInfo*> ForksOf(const State& state, const proto::FsInfo& fs) {
   std::vector<const proto::FsInfo*> forks;
   for (const auto& [key, other] : state.All<proto::FsInfo>()) {
-    if (other.fork().base_fs_id() == fs.fs_id() && other.state() != proto::FS_DELETING)
+    if (other.has_fork() && other.fork().base_fs_id() == fs.fs_id() && other.state() != proto::FS_DELETING)
       forks.push_back(&other);
   }
   return forks;

@@ -50,7 +50,8 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
   if (request.comment() == kServiceTokenComment)
     return {Code::kInvalid, "this comment is reserved; choose another"};
   // The metadata of a fork of a directory includes that of the rest of its base.
-  const bool hides_base = fs->root_inode_id() != kRootInode.value && !request.trust_client();
+  const bool hides_base =
+      fs->has_fork() && fs->root_inode_id() != kRootInode.value && !request.trust_client();
   const std::string subdir = request.subdir().empty() && hides_base ? "/" : request.subdir();
   if (subdir != "/" || !fs->has_fork()) RETURN_IF_ERROR(CheckSubdir(subdir));
   for (const uint32_t anonymous : {request.squash().uid(), request.squash().gid()}) {
