@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures snapshots, clones, backups and restores. Needs root and /dev/fuse, and etcd for a cluster."""
+"""Measures snapshots, clones, forks, backups and restores. Needs root and /dev/fuse, and etcd for a cluster."""
 import argparse
 import base64
 import concurrent.futures
@@ -258,12 +258,125 @@ def measure_directories():
     report("`rm -r`", f"{10 * SEED_DIRECTORIES * FILES_PER_DIRECTORY / seconds:,.0f} files/s")
 
 
-PARTS = {"snapshots": measure_snapshots, "directories": measure_directories, "backups": measure_backups}
+@contextlib.contextmanager
+def mounted(name):
+    path = Path(tempfile.mkdtemp(dir=base))
+    curvefs("mount", name, path)
+    try:
+        yield path
+    finally:
+        curvefs("umount", path)
+
+
+def read_tree(top):
+    start = time.monotonic()
+    subprocess.run(f"tar -cf - -C {top} . | wc -c", shell=True, check=True, stdout=subprocess.DEVNULL)
+    return time.monotonic() - start
+
+
+def metaserver_memory():
+    row = next(row for row in json.loads(curvefs("cluster", "status", base / "cluster", "--json"))["processes"]
+               if row["name"] == "metaserver1")
+    return int(Path(f"/proc/{row['pid']}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def measure_forks():
+    root, _ = mount("bench")
+    tree, names = root / "tree", (f"fork{i}" for i in itertools.count())
+
+    def measure_fork(files):
+        curvefs("snapshot", "create", tree, files)
+        for kind, source in ("a snapshot", tree / f".snapshots/{files}"), ("a live tree", tree):
+            seconds = [timed("fork", source, next(names)) for _ in range(9)]
+            report(f"Fork {kind}, {files:,} files", f"{1000 * statistics.median(seconds):.0f} ms (max {1000 * max(seconds):.0f})")
+
+    tree.mkdir()
+    for i in range(1000):
+        (tree / f"file{i}").write_bytes(b"x" * 100)
+    measure_fork(1000)
+    write_tree(tree / "seed")
+    clone_seed(tree)
+    measure_fork(options.files)
+    seconds = []
+    for name in itertools.islice(names, 9):
+        start = time.monotonic()
+        curvefs("fork", tree, name)
+        with mounted(name) as path:
+            (path / "seed/d0/file000000").read_bytes()
+            seconds.append(time.monotonic() - start)
+    report("From the command to the first read on a new mount", f"{1000 * statistics.median(seconds):.0f} ms")
+
+    def rates(name, top, round):
+        """Returns the seconds for reading and for rewriting a tree that has not been changed since it was cloned."""
+        with mounted(name) as path:
+            return read_tree(path / top / f"copy{round}"), rewrite_tree(path / top / f"copy{round}")
+
+    chain = ["curvefs://bench/tree", *itertools.islice(names, 4)]
+    for source, name in zip(chain, chain[1:]):
+        curvefs("fork", source, name)
+    rounds = [[rates("bench", "tree", i), rates(chain[1], "", i), rates(chain[4], "", i)] for i in range(5)]
+    for (column, where), (index, what) in itertools.product([(1, "a fork"), (2, "a fork of depth four")], enumerate(["Reading", "Writing"])):
+        report(f"{what} in {where}, relative to the origin", f"{statistics.median(r[0][index] / r[column][index] for r in rounds):.2f}")
+
+    before, many = metaserver_memory(), list(itertools.islice(names, options.forks))
+    seconds = [timed("fork", tree / f".snapshots/{options.files}", name) for name in many]
+    report(f"The last 100 of {len(many):,} forks", f"{1000 * statistics.median(seconds[-100:]):.0f} ms")
+    for name in many[:options.readers]:
+        with mounted(name) as path:
+            read_tree(path / "seed")
+    time.sleep(20)
+    report("Resident memory of a metaserver, per fork", f"{(metaserver_memory() - before) / len(many) / 1024:.0f} KiB")
+    report("Deleting a fork", f"{1000 * statistics.median(timed('fork', 'delete', name) for name in many[:9]):.0f} ms")
+
+
+def measure_workspaces():
+    """Times a job that copies a built Git tree, runs `git status`, rebuilds one file and deletes the copy."""
+    def shell(command):
+        start = time.monotonic()
+        subprocess.run(command, shell=True, check=True, stdout=subprocess.DEVNULL)
+        return time.monotonic() - start
+
+    def prepare(top):
+        shell(f"cp -a {local} {top} && cd {top} && sleep 1 && make -s && git status && sync .")
+
+    def measure(name, copy, workspace, delete):
+        steps = copy, f"git -C {workspace} status", f"cd {workspace} && echo >> d0/file000000 && make -s", delete
+        medians = [statistics.median(step) for step in zip(*([shell(step) for step in steps] for _ in range(3)))]
+        report(name, " | ".join(f"{seconds:.2f} s" for seconds in [*medians, sum(medians)]))
+
+    local, work, program = base / "local", base / "work", options.curvefs
+    write_tree(local)
+    (local / "Makefile").write_text("all: $(addsuffix .tar,$(shell seq -f d%g 0 19))\n.SECONDEXPANSION:\n%.tar: $$(wildcard %/*)\n\ttar -cf $@ $*\n")
+    shell(f"cd {local} && git init -q && echo '*.tar' > .gitignore && git add . && git -c user.name=a -c user.email=a@example.org commit -qm a && make -s")
+    work.mkdir()
+    root, _ = mount("bench")
+    prepare(root / "tree")
+    measure("`curvefs fork`", f"{program} fork {root}/tree job 2>&1 && {program} mount job {work}", work,
+            f"{program} umount {work} && {program} fork delete job")
+    measure("`curvefs clone`", f"{program} clone {root}/tree {root}/job", root / "job", f"{program} rm -r {root}/job")
+    measure("overlayfs on a local disk", f"cd {base} && mkdir up tmp && mount -t overlay -o lowerdir=local,upperdir=up,workdir=tmp none work",
+            work, f"cd {base} && umount work && rm -r up tmp")
+    if options.juicefs:
+        redis = subprocess.Popen(["redis-server", "--port", "0", "--unixsocket", base / "redis", "--dir", base, "--appendonly", "yes"], stdout=subprocess.DEVNULL)
+        cleanup.callback(redis.kill)
+        rival, url, top = options.juicefs, f"unix://{base}/redis", base / "juicefs"
+        shell(f"sleep 1 && {rival} format --trash-days 0 --bucket {base}/chunks/ {url} bench 2>&1 && "
+              f"{rival} mount -d --no-usage-report --cache-dir {base}/cache {url} {top} 2>&1")
+        cleanup.callback(shell, f"{rival} umount {top} 2>&1")
+        prepare(top / "tree")
+        measure("`juicefs clone`", f"{rival} clone -p {top}/tree {top}/job 2>&1", top / "job", f"{rival} rmr {top}/job 2>&1")
+
+
+PARTS = {"snapshots": measure_snapshots, "directories": measure_directories, "backups": measure_backups, "forks": measure_forks,
+         "workspaces": measure_workspaces}
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("part", choices=PARTS)
 parser.add_argument("--deltas", type=int, default=1440, help="the number of deltas that the restore applies")
 parser.add_argument("--files", type=int, default=1_000_000, help="the number of files, each of 100 bytes")
 parser.add_argument("--directories", type=int, default=10_000, help="the number of directories with 30 snapshots")
+parser.add_argument("--forks", type=int, default=1000, help="the number of forks whose memory is measured")
+parser.add_argument("--readers", type=int, default=50, help="how many of them read 20,000 files")
+parser.add_argument("--juicefs", help="the program, which also needs redis-server")
 parser.add_argument("--standalone", action="store_true")
 parser.add_argument("--partitions", type=int, default=1)
 parser.add_argument("--curvefs", default=Path(__file__).resolve().parent.parent / "build/release/curvefs")

@@ -20,7 +20,7 @@ on_both() {
   "$1" "$two" || code=1
   wait $first && return $code
 }
-mount_at() { "$curvefs" mount demo "$1"; }
+mount_at() { "$curvefs" mount "${2:-demo}" "$1"; }
 unmount() { "$curvefs" umount "$1"; }
 
 rewrite_and_read() {
@@ -31,6 +31,10 @@ claim() { for i in $(seq 50); do ! mv "$1/todo/$i" "$1/taken/$i" 2>/dev/null || 
 claim_jobs() {
   mkdir "$one/todo" "$one/taken" && (cd "$one/todo" && seq 50 | xargs touch) &&
     [ "$(on_both claim | sort -n)" = "$(seq 50)" ]
+}
+
+work_in_fork() {
+  mount_at "$three" job && same "$three" && rm -r "${three:?}"/* && unmount "$three" && "$curvefs" fork delete job
 }
 
 kill_servers() { "$curvefs" cluster kill "$cluster" "$leader" && "$curvefs" cluster kill "$cluster" metaserver1; }
@@ -53,6 +57,8 @@ step "Create a file system (curvefs fs create)" "$curvefs" fs create demo --data
 if can_mount; then
   step "Mount it twice (curvefs mount)" on_both mount_at
   step "Copy $files files into one mount (cp -a)" cp -a "$source" "$one/project"
+  step "Give a job its own writable copy of them (curvefs fork)" "$curvefs" fork "$one/project" job
+  step "Mount the fork, compare it, and delete all its files: the originals stay" work_in_fork
   step "Rewrite a file 50 times: the other mount never reads an old version" rewrite_and_read
   step "Let both mounts race for 50 jobs with mv: each is claimed exactly once" claim_jobs
   step "Append to one log from both mounts, and kill two servers meanwhile: no call fails" on_both append
@@ -60,6 +66,7 @@ if can_mount; then
   step "Compare every byte of the copy on the other mount (diff -r)" same "$two/project"
 else
   step "Copy $files files into it (curvefs cp -r)" "$curvefs" cp -r "$source" curvefs://demo/project
+  step "Give a job its own writable copy of them (curvefs fork)" "$curvefs" fork curvefs://demo/project job
   step "Kill two servers" kill_servers
   step "Compare every byte with another client" same_url curvefs://demo/project
 fi

@@ -18,8 +18,8 @@ can_mount() {
 }
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/curvefs-demo.XXXXXX")
-dir=$work/fs cluster=$work/cluster one=$work/one two=$work/two log=$work/errors
-mkdir "$one" "$two"
+dir=$work/fs cluster=$work/cluster one=$work/one two=$work/two three=$work/three log=$work/errors
+mkdir "$one" "$two" "$three"
 cleanup() {
   local code=$?
   # A second interrupt must not end the cleanup. The commands below inherit this setting.
@@ -27,7 +27,7 @@ cleanup() {
   trap - EXIT
   [ $code -le 128 ] || printf '\ndemo: interrupted; cleaning up\n' >&2 || true
   # /proc/mounts has no symbolic links and escapes spaces, so match only the unique end of the path.
-  for mnt in "$one" "$two"; do
+  for mnt in "$one" "$two" "$three"; do
     ! grep -qF "/${work##*/}/${mnt##*/} fuse" /proc/mounts || "$curvefs" umount "$mnt" 2>/dev/null ||
       "$curvefs" umount --lazy "$mnt" 2>/dev/null || umount -l "$mnt" 2>/dev/null || true
   done
