@@ -366,6 +366,13 @@ void BindAttributes(nb::class_<Connection>& type) {
     self.CallOn(target, follow ? curvefs_stat : curvefs_lstat, curvefs_fstat, &st);
     return st;
   });
+  type.def("delete_fork", WithPath(curvefs_delete_fork));
+  type.def("create_fork", [](Connection& self, nb::handle path, nb::handle name, uint64_t ttl_s) {
+    char *source = nullptr, *token = nullptr;
+    WithPath(curvefs_create_fork)(self, path, Path(name), ttl_s, &source, &token);
+    const std::unique_ptr<char, decltype(&std::free)> owners[] = {{source, &std::free}, {token, &std::free}};
+    return nb::make_tuple(Decode(source), token != nullptr ? Decode(token) : nb::none());
+  });
   type.def("statvfs", [](Connection& self, nb::handle path) {
     struct statvfs st;
     WithPath(curvefs_statvfs)(self, path, &st);

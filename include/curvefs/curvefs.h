@@ -26,6 +26,7 @@
 
 #include <fcntl.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/types.h>
@@ -222,6 +223,25 @@ int curvefs_fremovexattr(curvefs_t* client, int fd, const char* name);
 int curvefs_flock(curvefs_t* client, int fd, int operation);
 // `command` is F_GETLK, F_SETLK or F_SETLKW, or the equivalent F_OFD_ constant. F_GETLK sets l_pid to -1.
 int curvefs_lock_range(curvefs_t* client, int fd, int command, struct flock* lock);
+
+// ---- Forks
+//
+// A fork is a new file system that starts with the files of a directory (docs/forks.md). It is unrelated to
+// fork(2). These calls use the rights of the client's token, and return -EOPNOTSUPP unless the file system is
+// in a cluster and supports forks.
+
+// Forks the directory `path`, which may be in a snapshot. A fork of a live directory includes all writes of
+// this client. `name` must be new in the cluster (-EEXIST). Unless `ttl_s` is 0, the fork is deleted after
+// that many seconds, once it has neither clients nor forks. Returns 0, or -ENOSPC at a limit on forks.
+//
+// *source receives the argument for curvefs_connect or `curvefs mount`. If the fork requires a token, that is
+// an invitation, which is a secret. If the cluster has no invitations, *token receives the token instead; it
+// is null otherwise. The caller must release both strings with free(3). Both are null after a failure.
+int curvefs_create_fork(curvefs_t* client, const char* path, const char* name, uint64_t ttl_s, char** source,
+                        char** token);
+// Deletes a fork. Returns -EBUSY if it has clients, -ENOTEMPTY if it has forks, and -EPERM unless the
+// client's token has created it or is an unrestricted token of an ancestor.
+int curvefs_delete_fork(curvefs_t* client, const char* name);
 
 #ifdef __cplusplus
 }

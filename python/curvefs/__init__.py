@@ -10,8 +10,8 @@ The package also registers the fsspec protocol ``curvefs://``; see `curvefs.spec
 """
 from . import _native
 from ._native import StatResult
-from .client import Client, DirEntry, Identity
+from .client import Client, DirEntry, Fork, Identity
 from .file import File
 
-__all__ = ["Client", "DirEntry", "File", "Identity", "StatResult"]
+__all__ = ["Client", "DirEntry", "File", "Fork", "Identity", "StatResult"]
 __version__: str = _native.version

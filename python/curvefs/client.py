@@ -4,6 +4,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import io
+import math
 import multiprocessing.util
 import os
 import posixpath
@@ -41,6 +42,21 @@ class DirEntry(NamedTuple):
     name: str
     path: str
     stat: StatResult
+
+
+class Fork(NamedTuple):
+    """A new fork. `source` is the argument for `Client` or ``curvefs mount``.
+
+    If the fork requires a token, `source` is an invitation, which is a secret. If the cluster has no invitations,
+    `token` has the token instead.
+    """
+
+    name: str
+    source: str
+    token: str | None
+
+    def __repr__(self) -> str:
+        return f"<curvefs.Fork name={self.name!r}>"
 
 
 class Client:
@@ -363,6 +379,21 @@ class Client:
     def removexattr(self, path: StrOrBytesPath, name: str, *, follow_symlinks: bool = True) -> None:
         """Removes an extended attribute."""
         self._connection.removexattr(path, name, follow_symlinks)
+
+    # Forks
+
+    def create_fork(self, path: StrOrBytesPath, name: str, *, ttl: float | None = None) -> Fork:
+        """Creates the file system `name` as a writable copy of a directory, which may be in a snapshot.
+
+        After `ttl` seconds, the fork is deleted once it has neither clients nor forks. Forks need a cluster.
+        """
+        if ttl is not None and ttl <= 0:
+            raise ValueError("ttl must be positive or None")
+        return Fork(name, *self._connection.create_fork(path, name, math.ceil(ttl or 0)))
+
+    def delete_fork(self, name: str) -> None:
+        """Deletes a fork that has neither clients nor forks."""
+        self._connection.delete_fork(name)
 
 
 def _raise_first_error(results: list[Any]) -> list[Any]:

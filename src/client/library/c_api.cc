@@ -7,6 +7,8 @@
 #include <cerrno>
 #include <variant>
 
+#include "client/features/maintenance/maintainer.h"
+#include "client/features/snapshots/forks.h"
 #include "client/library/attributes.h"
 #include "client/library/bulk_reads.h"
 #include "client/library/client_registry.h"
@@ -226,6 +228,30 @@ int CallRemoveXattr(curvefs_t* client, Target target, const char* name) {
   return Call(client, "removexattr", target)
       .Needs(name)
       .RunOnInode([&](Context& context, const Inode& inode) { return RemoveXattr(context, inode, name); });
+}
+
+Result<client::ForkClient*> ForksOf(fs::FileSystem& file_system) {
+  if (file_system.forks() == nullptr) return Fail(Code::kNotSupported, "forks need a cluster");
+  return file_system.forks();
+}
+
+Status CreateFork(Context& context, const Inode& dir, const client::ForkOptions& options, char** source,
+                  char** token) {
+  fs::FileSystem& fs = context.file_system;
+  ASSIGN_OR_RETURN(client::ForkClient* const forks, ForksOf(fs));
+  if (!dir.is_dir()) return Code::kNotDirectory;
+  if (dir.id == kSnapshotsDirectory || fs.meta().IsView(dir.id) || client::IsTrashInode(dir.id))
+    return {Code::kInvalid, "give a directory of the live file system or of one snapshot"};
+  RETURN_IF_ERROR(context.CheckAccess(dir, vfs::kMayRead | vfs::kMayExecute));
+  if (!IsSnapshotInode(dir.id)) RETURN_IF_ERROR(context.vfs.SyncFs());
+  ASSIGN_OR_RETURN(const client::NewFork fork,
+                   forks->Create(fs.snapshot_meta(), fs.maintainer().snapshots().client(), dir.id, options));
+  const bool needs_token = fork.invitation.empty() && !fork.token.empty();
+  *source = ::strdup((fork.invitation.empty() ? fork.source : fork.invitation).c_str());
+  if (*source != nullptr && (!needs_token || (*token = ::strdup(fork.token.c_str())) != nullptr)) return {};
+  std::free(std::exchange(*source, nullptr));
+  (void)forks->Delete(options.name);
+  throw std::bad_alloc();
 }
 
 // The system calls report an exhausted lock table as ENOLCK.
@@ -537,6 +563,24 @@ int curvefs_lremovexattr(curvefs_t* client, const char* path, const char* name) 
 }
 int curvefs_fremovexattr(curvefs_t* client, int fd, const char* name) {
   return CallRemoveXattr(client, fd, name);
+}
+
+int curvefs_create_fork(curvefs_t* client, const char* path, const char* name, uint64_t ttl_s, char** source,
+                        char** token) {
+  for (char** out : {source, token}) {
+    if (out != nullptr) *out = nullptr;
+  }
+  Call call(client, "create_fork", Path{path});
+  return call.Needs(name).Needs(source).Needs(token).RunOnInode([&](Context& context, const Inode& dir) {
+    return CreateFork(context, dir, {.name = name, .ttl_s = ttl_s}, source, token);
+  });
+}
+
+int curvefs_delete_fork(curvefs_t* client, const char* name) {
+  return Call(client, "delete_fork", Path{name}).RunOnSession([&](Session& session) -> Status {
+    ASSIGN_OR_RETURN(auto* const forks, ForksOf(session.context().file_system));
+    return forks->Delete(name);
+  });
 }
 
 }  // extern "C"

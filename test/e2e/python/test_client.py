@@ -363,3 +363,46 @@ def test_invitation_is_all_that_a_client_needs(box, monkeypatch):
     with curvefs.Client(created["invitation"]) as client, client.open("/file", "wb") as file:
         file.write(b"text")
     box.curvefs("cat", created["invitation"] + "/file", says="text")
+
+
+def test_forks_are_created_and_deleted(box, fs, client):
+    client.mkdir("tree")
+    client.write_file("tree/file", b"old")
+    box.curvefs("snapshot", "create", fs.mount(), "s")
+    with client.open_raw("tree/file", "w") as unsynced:
+        unsynced.write(b"new")
+        live = client.create_fork("tree", f"{fs.name}-live", ttl=3599.5)
+    old = client.create_fork("/.snapshots/s/tree", f"{fs.name}-old")
+    assert live.token is None
+    assert [row["expires"] is not None for row in fs.json("fork", "list", fs.name)] == [True, False]
+    for path, name, code in ("tree", old.name, errno.EEXIST), ("tree/file", "x", errno.ENOTDIR), (".snapshots", "x", errno.EINVAL):
+        with raises_errno(code):
+            client.create_fork(path, name)
+    with curvefs.Client(live.source) as first, curvefs.Client(old.source) as second:
+        assert (first.read_file("file"), second.read_file("file")) == (b"new", b"old")
+        first.write_file("file", b"changed")
+        assert client.read_file("tree/file") == b"new"
+        nested = first.create_fork("/", f"{fs.name}-nested")
+        with raises_errno(errno.EBUSY):
+            client.delete_fork(live.name)
+    with raises_errno(errno.ENOTEMPTY):
+        client.delete_fork(live.name)
+    for fork in nested, live, old:
+        client.delete_fork(fork.name)
+    with raises_errno(errno.ENOENT):
+        client.delete_fork(old.name)
+    with curvefs.Client(box / "standalone") as standalone, raises_errno(errno.EOPNOTSUPP):
+        standalone.create_fork("/", "x")
+
+
+def test_fork_has_its_own_token(box, fs):
+    with curvefs.Client(fs.url, token_file=fs.create_token("origin")[1]) as client:
+        client.write_file("file", b"data")
+        fork = client.create_fork("/", f"{fs.name}-fork")
+        token = box.write("fork.token", fork.token)
+        assert fork.token not in repr(fork)
+        with curvefs.Client(fork.source, token_file=token) as job:
+            assert job.read_file("file") == b"data"
+        with pytest.raises(PermissionError):
+            curvefs.Client(fs.url, token_file=token)
+        client.delete_fork(fork.name)
