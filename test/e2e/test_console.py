@@ -178,3 +178,45 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.wait_for("#error", "does not reply")
     browser.check_page("unreachable")
     browser.driver.quit()
+
+
+@pytest.mark.long
+def test_forks_are_shown_with_their_family(box, cluster, cluster_fs):
+    fs, browser = cluster_fs, Browser(box)
+    origin = fs.mount()
+    (origin / "tree/inside").mkdir(parents=True)
+    write_synced(origin / "tree/inside/file", os.urandom(5 * MIB))
+    child, names = cluster.fs(box, f"{fs.name}-child"), [f"{fs.name}-{suffix}" for suffix in ("other", "nested", "gone")]
+    box.curvefs("fork", origin / "tree", child.name, "--capacity", "1G")
+    mount = child.mount()
+    write_synced(mount / "added", os.urandom(3 * MIB))
+    for source, name in zip((origin, mount, origin), names):
+        box.curvefs("fork", source, name, "--ttl", "1h")
+    fs.curvefs("fork", "delete", names[2])
+    address, token = console_of(cluster)
+    assert b"-gone" not in request(address, "GET", "/api/cluster", Authorization=f"Bearer {token}")[1]
+
+    browser.driver.get(f"http://{address}/#token={token}")
+    browser.wait_for("#figures", "and 3 forks")
+    browser.click("nav a", "File systems")
+    browser.click("#fs-list a", fs.name)
+    browser.wait_for("#fork-summary", f"3 forks of {fs.name}, adding 3MiB")
+    browser.wait_for("#fork-list tr", f"{child.name}{fs.name}13MiB+1")
+    listed = "return [...document.querySelectorAll('#fork-list tbody tr')].map(row => [...row.cells].map(c => c.textContent))"
+    assert [(row[0], row[1], row[-1] == "never") for row in browser.run(listed)] == [
+        (child.name, fs.name, True), (names[1], child.name, False), (names[0], fs.name, False)]
+    browser.click("#fork-list a", child.name)
+    browser.wait_for("button.tile", "inside/")
+    browser.wait_for("#fs-quotas", "/8MiB of 1GiB")
+    browser.check_page("forks")
+
+    # The page receives a thousand more forks, without the cost of creating them.
+    browser.run("const fetched = api, name = arguments[0];"
+                "api = async path => { const reply = await fetched(path);"
+                "  const fork = reply.file_systems?.find(fs => fs.name === name);"
+                "  for (let i = 0; fork && i < 1000; i++) reply.file_systems.push({...fork, id: 1e6 + i, name: `job-${i}`});"
+                "  return reply; }", child.name)
+    browser.wait_for("#fork-list", "703 more are not shown")
+    browser.run("byId('fork-filter').value = 'job-999'; byId('fork-filter').dispatchEvent(new Event('input'))")
+    assert [row[0] for row in browser.run(listed)] == ["job-999"]
+    browser.driver.quit()

@@ -301,7 +301,8 @@ std::map<uint64_t, uint64_t> NamespaceInspector::DirectoriesOf(uint32_t fs,
 }
 
 std::string NamespaceInspector::PathOf(uint32_t fs, uint64_t dir) {
-  if (dir == kRootInode.value) return "/";
+  const proto::FsInfo* info = report_.FindFs(fs);
+  if (dir == kRootInode.value || (info != nullptr && dir == info->root_inode_id())) return "/";
   // The empty entry also ends a cycle, which concurrent renames could produce.
   if (const auto [known, added] = paths_.try_emplace({fs, dir}); !added) return known->second;
   const auto find = [&]() -> Result<std::string> {

@@ -806,7 +806,9 @@ void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
   }
   check->evidence = fmt::format(
       "{} of {} ready", std::ranges::count(report.file_systems.fs(), proto::FS_INITED, &proto::FsInfo::state),
-      report.file_systems.fs_size());
+      std::ranges::count_if(report.file_systems.fs(), [](const proto::FsInfo& fs) {
+        return !fs.has_fork() || fs.state() != proto::FS_DELETING;
+      }));
 }
 
 }  // namespace

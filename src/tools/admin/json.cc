@@ -32,12 +32,25 @@ Json MetaserverToJson(const ClusterReport& report, const proto::Metaserver& m) {
   return json;
 }
 
+Json ForkToJson(const proto::FsInfo& fs) {
+  const proto::ForkInfo& fork = fs.fork();
+  const auto time = [](int64_t s) { return s != 0 ? Json(JsonTime({s * 1'000'000'000})) : Json(); };
+  return {{"origin_id", fork.base_fs_id()},
+          {"family_id", fork.family_fs_id()},
+          {"root_inode", std::to_string(fs.root_inode_id())},
+          {"created", time(fork.created_s())},
+          {"expires", time(fork.expires_s())},
+          {"added_bytes", fork.added_bytes()},
+          {"added_inodes", fork.added_inodes()}};
+}
+
 Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
   Json json{
       {"name", fs.fs_name()},      {"id", fs.fs_id()},         {"ready", fs.state() == proto::FS_INITED},
       {"state", FsStateName(fs)},  {"mounts", fs.mount_num()}, {"data", fs::DataStoreText(fs)},
       {"capacity", fs.capacity()}, {"inodes", fs.inodes()},    {"volume_bytes", fs.volume().volume_size()},
       {"used_bytes", nullptr},     {"used_inodes", nullptr},   {"require_token", fs.require_token()}};
+  if (fs.has_fork()) json["fork"] = ForkToJson(fs);
   if (const auto usage = report.UsageOf(fs.fs_id())) {
     json["used_bytes"] = usage->bytes();
     json["used_inodes"] = usage->inodes();
@@ -122,8 +135,10 @@ Json StatusToJson(const ClusterReport& report, const Health& health) {
     json["mds"].push_back({{"address", m.address}, {"answers", m.reply.has_value()}, {"leads", m.leads}});
   for (const proto::Metaserver& m : report.topology.metaserver())
     json["metaservers"].push_back(MetaserverToJson(report, m));
-  for (const proto::FsInfo& fs : report.file_systems.fs())
-    json["file_systems"].push_back(FileSystemToJson(report, fs));
+  for (const proto::FsInfo& fs : report.file_systems.fs()) {
+    if (!fs.has_fork() || fs.state() != proto::FS_DELETING)
+      json["file_systems"].push_back(FileSystemToJson(report, fs));
+  }
   json["cache_groups"] = Json::array();
   for (const CacheGroupInfo& group : ListCacheGroups(report))
     json["cache_groups"].push_back(CacheGroupToJson(group));

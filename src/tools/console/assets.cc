@@ -1,3 +1,4 @@
+// ccache:disable, because its depend mode would not notice a change of an embedded file.
 #include "tools/console/assets.h"
 
 // Defines `name` as the content of a text file, followed by a NUL.

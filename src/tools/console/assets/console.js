@@ -193,6 +193,8 @@ function updateCharts(now) {
 }
 
 const isMount = client => client.host !== '';
+const withoutForks = cluster => cluster.file_systems.filter(fs => !fs.fork);
+const fsLink = fs => el('a', {href: `#filesystems/${fs.id}`}, fs.name);
 const limitOf = fs => fs.capacity || fs.volume_bytes;
 const usedText = fs => fs.used_bytes === null ? 'unknown'
                      : bytes(fs.used_bytes) + (limitOf(fs) ? ` of ${bytes(limitOf(fs))}` : '');
@@ -213,14 +215,15 @@ function renderOverview(cluster) {
        el('span.muted', note));
   const passed = cluster.checks.filter(c => ['ok', 'notice'].includes(c.severity)).length;
   const up = cluster.metaservers.filter(m => m.answers).length;
+  const origins = withoutForks(cluster), forks = cluster.file_systems.length - origins.length;
   show('figures', el('div.figures',
     figure('Health', capitalized(cluster.health), `${passed} of ${cluster.checks.length} checks pass`, cluster.health),
     figure('Metaservers', `${up} of ${cluster.metaservers.length}`, 'are up'),
     figure('Copysets', `${cluster.copysets.whole} of ${cluster.copysets.all}`, 'are fully replicated'),
-    figure('Data', bytes(sum(cluster.file_systems, fs => fs.used_bytes)),
-           `${count(sum(cluster.file_systems, fs => fs.used_inodes))} inodes`),
+    figure('Data', bytes(sum(cluster.file_systems, fs => fs.fork?.added_bytes ?? fs.used_bytes)),
+           `${count(sum(cluster.file_systems, fs => fs.fork ? Math.max(fs.fork.added_inodes, 0) : fs.used_inodes))} inodes`),
     figure('Mounts', count(sum(cluster.file_systems, fs => fs.mounts)),
-           `of ${plural(cluster.file_systems.length, 'file system')}`)));
+           `of ${plural(origins.length, 'file system')}${forks ? ` and ${plural(forks, 'fork')}` : ''}`)));
 
   const rank = check => ['error', 'warning', 'unknown', 'notice', 'ok'].indexOf(check.severity);
   const green = cluster.checks.filter(c => c.severity === 'ok'), others = cluster.checks.filter(c => c.severity !== 'ok');
@@ -230,13 +233,13 @@ function renderOverview(cluster) {
 
   const item = (name, text, used, limit) =>
     el('div.item', el('div.row', name, el('span.muted.tight', text)), limit > 0 && meter(used, limit));
-  const largest = [...cluster.file_systems].sort((a, b) => b.used_bytes - a.used_bytes).slice(0, 6);
+  const largest = origins.sort((a, b) => b.used_bytes - a.used_bytes).slice(0, 6);
   const fullest = cluster.metaservers.filter(m => m.disk_bytes)
     .sort((a, b) => a.disk_free_bytes / a.disk_bytes - b.disk_free_bytes / b.disk_bytes).slice(0, 6)
     .sort((a, b) => a.id - b.id);
   show('capacity', el('div.columns',
     card('File systems', largest.length === 0 ? noFileSystems(cluster) : largest.map(fs =>
-      item(el('a', {href: `#filesystems/${fs.id}`}, fs.name), usedText(fs), fs.used_bytes, limitOf(fs)))),
+      item(fsLink(fs), usedText(fs), fs.used_bytes, limitOf(fs)))),
     card('Metaserver disks', fullest.length === 0 ? empty('No metaserver replies.') : fullest.map(m =>
       item(`${m.id} on ${m.host}`, `${bytes(m.disk_free_bytes)} free`, m.disk_bytes - m.disk_free_bytes,
            m.disk_bytes)))));
@@ -391,16 +394,40 @@ function retentionCards(fs, retention) {
       !retention.trash_seconds && hint('Enable it', `curvefs fs update ${fs.name} --trash 7d`)));
 }
 
+// Lists the forks of a family that match the filter. Each is followed by its own forks.
+function renderForks(cluster, familyId) {
+  const children = new Map();
+  for (const fs of cluster.file_systems.filter(fs => fs.fork?.family_id === familyId))
+    children.set(fs.fork.origin_id, children.get(fs.fork.origin_id) ?? []).get(fs.fork.origin_id).push(fs);
+  const below = origin => (children.get(origin.id) ?? []).flatMap(fs => [{...fs, origin}, ...below(fs)]);
+  const family = cluster.file_systems.find(fs => fs.id === familyId), forks = family ? below(family) : [];
+  byId('fs-forks').hidden = forks.length === 0;
+  if (forks.length === 0) return;
+  const filter = byId('fork-filter').value.toLowerCase();
+  const shown = forks.filter(fs => `${fs.name} ${fs.origin.name}`.toLowerCase().includes(filter));
+  show('fork-summary', el('span', `${plural(forks.length, 'fork')} of ${family.name}, `,
+                          `adding ${bytes(sum(forks, fs => fs.fork.added_bytes))}`));
+  show('fork-list', shown.length === 0 ? empty('No fork matches.') : table([
+    ['Name', fsLink], ['Origin', fs => fs.origin.name], ['Mounts', fs => fs.mounts, 'number'],
+    ['Added', fs => bytes(fs.fork.added_bytes), 'number'],
+    ['Inodes', fs => (fs.fork.added_inodes < 0 ? '' : '+') + count(fs.fork.added_inodes), 'number'],
+    ['Created', fs => utcTime(fs.fork.created), 'tight'],
+    ['Expires', fs => fs.fork.expires ? utcTime(fs.fork.expires) : 'never', 'tight'],
+  ], shown, fs => fs.id === state.fsId ? 'selected' : ''));
+}
+
 function renderFileSystems(cluster) {
   show('fs-list', card('File systems', cluster.file_systems.length === 0 ? noFileSystems(cluster) : table([
-    ['Name', fs => el('a', {href: `#filesystems/${fs.id}`}, fs.name)],
+    ['Name', fsLink],
     ['State', fs => pill(fs.ready ? 'ok' : 'notice', fs.state)],
     ['Used', fs => [usedText(fs), limitOf(fs) > 0 && meter(fs.used_bytes, limitOf(fs))], 'tight'],
     ['Inodes', fs => count(fs.used_inodes ?? 0) + (fs.inodes ? ` of ${count(fs.inodes)}` : ''), 'number'],
     ['Mounts', fs => fs.mounts, 'number'],
+    ['Forks', fs => count(sum(cluster.file_systems, other => other.fork?.family_id === fs.id)), 'number'],
     ['Data store', fs => fs.data, 'mono'],
-  ], cluster.file_systems, fs => fs.id === state.fsId ? 'selected' : '')));
+  ], withoutForks(cluster), fs => fs.id === state.fsId ? 'selected' : '')));
   const fs = cluster.file_systems.find(f => f.id === state.fsId);
+  renderForks(cluster, fs?.fork?.family_id ?? state.fsId);
   if (!fs)
     return ['fs-command', 'fs-retention', 'treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
 
@@ -494,8 +521,9 @@ async function loadView() {
   if (currentView() === 'overview') state.samples = await api('history').catch(() => state.samples);
   if (currentView() === 'events') state.events = await load('events');
   if (currentView() === 'filesystems' && fsId) {
+    const root = state.cluster.file_systems.find(fs => fs.id === fsId)?.fork?.root_inode ?? 1;
     const [directory, quotas, retention] = await Promise.all(
-      [`directory?fs=${fsId}&inode=${path.at(-1)?.inode ?? 1}`, `quotas?fs=${fsId}`, `retention?fs=${fsId}`].map(load));
+      [`directory?fs=${fsId}&inode=${path.at(-1)?.inode ?? root}`, `quotas?fs=${fsId}`, `retention?fs=${fsId}`].map(load));
     if (fsId === state.fsId && path === state.path) Object.assign(state, {directory, quotas, retention});
   }
   render();
@@ -551,7 +579,7 @@ addEventListener('hashchange', () => {
   render();
   loadView();
 });
-byId('event-filter').addEventListener('input', render);
+for (const id of ['event-filter', 'fork-filter']) byId(id).addEventListener('input', render);
 byId('theme').addEventListener('click', () => {
   localStorage.setItem('theme', document.documentElement.dataset.theme === 'dark' ? 'light' : 'dark');
   applyTheme();
