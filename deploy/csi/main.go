@@ -96,9 +96,10 @@ func runController(ctx context.Context, o *options) error {
 	dir := o.required("work-dir", "Directory in which the controller mounts the file systems.")
 	keyFile := o.required("token-key-file", "File with at least 32 random bytes, which encrypt the stored tokens.")
 	fileSystems := o.String("file-systems", "", "Comma-separated names of the file systems that hold dynamic volumes.")
+	forks := o.Bool("forks", true, "Fork the source of a new volume. Clients of version 0.1.0 cannot mount a forked file system.")
 	o.parse()
 	names := strings.FieldsFunc(*fileSystems, func(c rune) bool { return c == ',' })
-	controller, err := driver.NewController(curvefs.Cluster{MDS: *mds}, names, *dir, *keyFile)
+	controller, err := driver.NewController(curvefs.Cluster{MDS: *mds}, names, *dir, *keyFile, *forks)
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,11 @@ class Site:
         """Returns the IDs of a volume's tokens."""
         return [row["id"] for row in self.curvefs("fs", "token", "list", FS) if row["subdir"] == data_dir(volume)]
 
+    def forks(self, *volumes):
+        """Returns the names of the forks that were created for the volumes."""
+        prefixes = tuple(f"csi-{volume.split('/')[-1]}-" for volume in volumes)
+        return [row["name"] for row in self.curvefs("fork", "list", FS) if row["name"].startswith(prefixes)]
+
     def restart_controller(self, signal_number=signal.SIGKILL):
         code = self.controller.pod.stop(signal_number)
         self.controller.pod.start()
@@ -311,13 +316,107 @@ def test_clones_and_snapshots_have_the_content_of_their_moment(site, controller,
     assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
 
 
-def test_concurrent_clones_succeed_without_retries(controller, use, root):
+def test_concurrent_clones_succeed_without_retries(site, controller, use, root):
     volume = controller.create()
     write_synced(use(volume) / "file", b"data")
     with concurrent.futures.ThreadPoolExecutor(24) as pool:
         clones = set(pool.map(lambda i: controller.create(source=volume, name=f"parallel-{i // 2}"), range(24)))
-    assert [(root / data_dir(clone)[1:] / "file").read_bytes() for clone in clones] == [b"data"] * 12
+    assert len(site.forks(*clones)) == len(clones) == 12
+    assert [(use(clone) / "file").read_bytes() for clone in clones] == [b"data"] * 12
     assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
+
+
+@contextlib.contextmanager
+def pod_with(site, volume):
+    with contextlib.closing(Attachment(site.nodes[0], volume)) as attachment:
+        yield attachment.stage().publish()
+
+
+def take_snapshot(controller, volume, name):
+    return controller.call("CreateSnapshot", name=name, source_volume_id=volume)["snapshot"]["snapshot_id"]
+
+
+def test_fork_is_an_ordinary_volume_and_outlives_its_origins(site, controller, root):
+    origin = controller.create(8 * MIB)
+    with pod_with(site, origin) as path:
+        write_synced(path / "file", b"origin")
+        inode = (path / "file").stat().st_ino
+    child = controller.create(8 * MIB, source=origin, name="child", inodes="100")
+    assert controller.create(8 * MIB, source=origin, name="child", inodes="100") == child and len(site.forks(child)) == 1
+    with pod_with(site, child) as path:
+        assert os.listdir(path) == ["file"] and (path / "file").stat().st_ino == inode and os.statvfs(path).f_files == 100
+        with raises_errno(errno.EDQUOT):
+            write_synced(path / "large", bytes(12 * MIB))
+        controller.call("ControllerExpandVolume", volume_id=child, capacity_range={"required_bytes": 32 * MIB})
+        wait_until(lambda: total_space(path) == 32 * MIB, "the mount shows the new size")
+        write_synced(path / "large", data := os.urandom(12 * MIB))
+        snapshot = take_snapshot(controller, child, "of-a-fork")
+        write_synced(path / "file", b"child")
+        assert (path / ".snapshots/of-a-fork/file").read_bytes() == b"origin"
+        site.box.curvefs("snapshot", "delete", path, "of-a-fork", code=OPERATION_FAILED)
+    grandchild = controller.create(32 * MIB, source=child)
+    for volume in origin, child, child:
+        controller.call("DeleteVolume", volume_id=volume)
+    assert not [row for row in site.curvefs("fs", "token", "list", *site.forks(child)) if row["subdir"] == "/data"]
+    site.restart_controller()
+    restored = controller.create(32 * MIB, source=snapshot)
+    controller.call("DeleteSnapshot", snapshot_id=snapshot)
+    assert len(site.forks(child, grandchild, restored)) == 3
+    for volume, text in (grandchild, b"child"), (restored, b"origin"):
+        with pod_with(site, volume) as path:
+            assert (path / "file").read_bytes() == text and has_data(path / "large", data)
+        controller.call("DeleteVolume", volume_id=volume)
+    wait_until(lambda: not site.forks(child, grandchild, restored) and not list(root.glob("csi/forks/csi-child-*")),
+               "the forks are deleted")
+    assert not (root / "csi/volumes/child").exists()
+
+
+def test_volume_is_a_clone_where_a_fork_is_impossible(site, controller):
+    chain = [controller.create()]
+    with pod_with(site, chain[0]) as path:
+        write_synced(path / "file", b"first")
+    for _ in range(9):
+        chain.append(controller.create(source=chain[-1]))
+    assert len(site.forks(*chain)) == 8 and not site.forks(chain[9])
+    with pod_with(site, chain[9]) as path, pod_with(site, chain[8]) as source:
+        assert (path / "file").read_bytes() == b"first" and total_space(path) == 64 * MIB
+        write_synced(path / "file", b"clone")
+        assert os.listdir(source) == ["file"] and (source / "file").read_bytes() == b"first"
+    snapshot = take_snapshot(controller, chain[9], "of-a-clone")
+    for volume in chain:
+        controller.call("DeleteVolume", volume_id=volume)
+    restored = controller.create(source=snapshot)
+    controller.call("DeleteSnapshot", snapshot_id=snapshot)
+    with pod_with(site, restored) as path:
+        assert (path / "file").read_bytes() == b"clone"
+    controller.call("DeleteVolume", volume_id=restored)
+    wait_until(lambda: not site.forks(*chain), "the chain is deleted")
+
+
+def test_volume_can_be_deleted_after_its_fork(site, controller):
+    volume = controller.create(source=controller.create())
+    snapshot = take_snapshot(controller, volume, "of-a-lost-fork")
+    site.curvefs("fork", "delete", *site.forks(volume))
+    controller.call("DeleteSnapshot", snapshot_id=snapshot)
+    controller.call("DeleteVolume", volume_id=volume)
+
+
+def test_chart_can_turn_forks_off(site, controller, use):
+    manifests = render(site.box, "curvefs-csi", CSI_VALUES | {"forks": False})
+    arguments = controller.pod.container["args"]
+    [added] = set(manifests["Deployment", "curvefs-csi-controller"]["spec"]["template"]["spec"]["containers"][0]["args"]) - set(arguments)
+    volume = controller.create()
+    write_synced(use(volume) / "file", b"data")
+    arguments.append(added)
+    try:
+        site.restart_controller()
+        clone = controller.create(source=volume)
+    finally:
+        arguments.remove(added)
+        site.restart_controller()
+    fork = controller.create(source=clone)
+    assert not site.forks(clone) and site.forks(fork)
+    assert (use(clone) / "file").read_bytes() == (use(fork) / "file").read_bytes() == b"data"
 
 
 def test_static_volume(use, static, root):
@@ -342,8 +441,9 @@ def test_volume_reads_from_a_cache_group(box, site, controller, use):
     wait_until(lambda: site.curvefs("status")["cache_groups"], "the cache pod has joined", retry_on=AssertionError)
     volume, data = controller.create(), os.urandom(9 * MIB)
     write_synced(use(volume) / "model", data)
-    path = use(volume, node=1, volume_capability=capability(flags=["cache-group=gpu"]))
-    assert has_data(path / "model", data) and counter_at(path, "group_received_bytes") >= 8 * MIB
+    for reader in volume, controller.create(source=volume):
+        path = use(reader, node=1, volume_capability=capability(flags=["cache-group=gpu"]))
+        assert has_data(path / "model", data) and counter_at(path, "group_received_bytes") >= 8 * MIB
     assert pod.stop(signal.SIGTERM) == 0
 
 
@@ -375,7 +475,7 @@ def test_controller_recovers_from_a_crash_during_a_clone(site, controller, use, 
         wait_until(lambda: attempt.done() or (root / "csi/volumes/copy").exists(), "the clone starts", interval=0.001)
         site.restart_controller()
     assert describe_tree(use(controller.create(source=volume, name="copy"))) == describe_tree(path)
-    assert sorted(os.listdir(root / "csi/volumes/copy")) == ["data", "record.json"]
+    assert sorted(os.listdir(root / "csi/volumes/copy")) == ["fork", "record.json"] and len(site.forks("copy")) == 1
     wait_until(lambda: not (root / "csi/volumes/abandoned").exists(), "the incomplete directory is removed")
     assert not [name for name in os.listdir(root / ".snapshots") if name.startswith("csi-")]
 

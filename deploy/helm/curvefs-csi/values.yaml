@@ -38,6 +38,10 @@ storageClasses: []
 #   resources     The default is no requests and no limits.
 cacheGroups: []
 
+# A volume from a snapshot or from another volume is a fork. With false, it is a clone. Clients of version 0.1.0 cannot
+# mount a file system that has been forked, so the chart also uses clones if it finds a mounter pod of that version.
+forks: true
+
 snapshots:
   # It needs the VolumeSnapshot resource definitions and the snapshot controller of Kubernetes.
   enabled: false

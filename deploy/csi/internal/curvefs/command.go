@@ -79,17 +79,14 @@ func runInMount(args ...string) error {
 	return run(nil, args...)
 }
 
-// CreateToken returns a new token and its secret. If subdir is empty, the token is for the whole file system.
-func (c Cluster) CreateToken(fileSystem, subdir, comment string) (Token, string, error) {
+// CreateToken returns a new token and its secret. The options are those of 'curvefs fs token create'.
+func (c Cluster) CreateToken(fileSystem, comment string, options ...string) (Token, string, error) {
 	var created struct {
 		Token
 		Secret string `json:"token"`
 	}
 	args := []string{"fs", "token", "create", c.url(fileSystem), "--comment", comment}
-	if subdir != "" {
-		args = append(args, "--subdir", subdir)
-	}
-	err := run(&created, args...)
+	err := run(&created, append(args, options...)...)
 	return created.Token, created.Secret, err
 }
 
@@ -129,6 +126,27 @@ func Clone(source, target string) error {
 	cloneSlots <- struct{}{}
 	defer func() { <-cloneSlots }()
 	return runInMount("clone", source, target)
+}
+
+// Fork creates the file system `name` from a directory, without its quotas.
+func Fork(dir, name string) error {
+	return runInMount("fork", "create", dir, name)
+}
+
+// DeleteFork fails if the fork is mounted, has forks or does not exist.
+func (c Cluster) DeleteFork(name string) error {
+	return run(nil, "fork", "delete", c.url(name))
+}
+
+// Lacks reports whether the cluster has confirmed that it has no such file system.
+func (c Cluster) Lacks(fileSystem string) bool {
+	type entry struct{ Name string }
+	var all []entry
+	args := []string{"fs", "list"}
+	if c.MDS != "" {
+		args = append(args, "--mds", c.MDS)
+	}
+	return run(&all, args...) == nil && !slices.Contains(all, entry{fileSystem})
 }
 
 // CreateSnapshot takes a snapshot of a directory. For the mount point, that is one of the whole file system.

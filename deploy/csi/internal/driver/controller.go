@@ -2,10 +2,10 @@ package driver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
-	"math"
 	"net"
 	"os"
 	"time"
@@ -29,8 +29,9 @@ type Controller struct {
 	key         seal.Key // It seals the tokens in the records.
 }
 
-// NewController returns a controller for the named file systems, which it mounts in workDir.
-func NewController(cluster curvefs.Cluster, names []string, workDir, keyFile string) (*Controller, error) {
+// NewController returns a controller for the named file systems, which it mounts in workDir. Unless forks is
+// set, a volume with a source is always a clone.
+func NewController(cluster curvefs.Cluster, names []string, workDir, keyFile string, forks bool) (*Controller, error) {
 	secret, err := os.ReadFile(keyFile)
 	if err != nil {
 		return nil, err
@@ -43,7 +44,7 @@ func NewController(cluster curvefs.Cluster, names []string, workDir, keyFile str
 		if !fileSystemPattern.MatchString(name) {
 			return nil, fmt.Errorf("the file system name %q does not match %s", name, fileSystemPattern)
 		}
-		c.fileSystems[name] = &fileSystem{name: name, cluster: cluster, workDir: workDir}
+		c.fileSystems[name] = &fileSystem{name: name, cluster: cluster, workDir: workDir, createsForks: forks}
 	}
 	if err := os.MkdirAll(workDir, 0o700); err != nil {
 		return nil, err
@@ -58,8 +59,10 @@ func (c *Controller) Serve(ctx context.Context, listener net.Listener, identity 
 		defer f.close()
 		go func() {
 			for ticks := time.Tick(remountInterval); ctx.Err() == nil; <-ticks {
-				if _, err := f.open(ctx); err != nil {
+				if s, err := f.open(ctx); err != nil {
 					slog.Warn("failed to mount a file system", "name", f.name, "error", err)
+				} else {
+					go f.deleteUnusedForks(s)
 				}
 			}
 		}()
@@ -108,13 +111,14 @@ func (c *Controller) lockVolume(ctx context.Context, volumeID string) (*object, 
 	return o, err
 }
 
-func (o *object) tokenComment() string { return "CSI volume " + o.id.name }
-
 // token returns the token of a volume. It creates one if the recorded token has been revoked, is missing from a
 // restored file system, or was sealed with another key.
 func (o *object) token(key seal.Key) (string, error) {
-	cluster, name := o.fileSystem.cluster, o.id.fileSystem
-	tokens, err := cluster.FindTokens(name, o.tokenComment())
+	cluster, name, subdir := o.fileSystem.cluster, cmp.Or(o.record.Fork, o.id.fileSystem), o.id.dataDir()
+	if o.id.isRootOf(o.record.Fork) {
+		subdir = "/" + dataName
+	}
+	tokens, err := cluster.FindTokens(name, o.id.tokenComment())
 	if err != nil {
 		return "", err
 	}
@@ -130,7 +134,7 @@ func (o *object) token(key seal.Key) (string, error) {
 			}
 		}
 	}
-	token, secret, err := cluster.CreateToken(name, o.id.dataDir(), o.tokenComment())
+	token, secret, err := cluster.CreateToken(name, o.id.tokenComment(), "--subdir", subdir)
 	if err != nil {
 		return "", err
 	}
@@ -209,7 +213,7 @@ func (c *Controller) CreateVolume(ctx context.Context, request *csi.CreateVolume
 		if wanted.CapacityBytes, err = chooseCapacity(request.CapacityRange, original.CapacityBytes); err != nil {
 			return nil, err
 		}
-		if err := o.store.create(o.id, wanted, source); err != nil {
+		if err := o.fileSystem.create(o.store, o.id, wanted, source, original.Fork); err != nil {
 			return nil, err
 		}
 		o.record = wanted
@@ -235,11 +239,11 @@ func (c *Controller) remove(ctx context.Context, k kind, text string) error {
 	}
 	defer o.unlock()
 	if k == volumeKind {
-		if err := o.fileSystem.revokeTokens(o.tokenComment(), math.MaxUint32); err != nil {
+		if err := o.fileSystem.revokeTokens(id.fileSystem, id.tokenComment(), allTokens); err != nil {
 			return err
 		}
 	}
-	return o.store.remove(id)
+	return o.fileSystem.remove(o.store, id)
 }
 
 func (c *Controller) DeleteVolume(ctx context.Context, request *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
@@ -271,7 +275,11 @@ func (c *Controller) ControllerPublishVolume(ctx context.Context, request *csi.C
 		return nil, err
 	}
 	sealed, err := nodeKey.Seal(request.VolumeId, token)
-	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{sealedTokenKey: sealed}}, err
+	fields := map[string]string{sealedTokenKey: sealed}
+	if o.record.Fork != "" {
+		fields[forkKey] = o.record.Fork
+	}
+	return &csi.ControllerPublishVolumeResponse{PublishContext: fields}, err
 }
 
 // ControllerUnpublishVolume changes nothing, because all nodes share the token of a volume.
@@ -314,7 +322,9 @@ func (c *Controller) ControllerExpandVolume(ctx context.Context, request *csi.Co
 	if err := o.store.write(o.id, o.record); err != nil {
 		return nil, err
 	}
-	err = curvefs.SetQuota(o.store.path(o.id.dataDir()), o.record.CapacityBytes, o.record.Inodes)
+	err = o.fileSystem.within(o.store, o.record.Fork, func(s store) error {
+		return curvefs.SetQuota(s.path(o.id.dataDir()), o.record.CapacityBytes, o.record.Inodes)
+	})
 	return &csi.ControllerExpandVolumeResponse{CapacityBytes: o.record.CapacityBytes}, err
 }
 
@@ -340,7 +350,7 @@ func (c *Controller) CreateSnapshot(ctx context.Context, request *csi.CreateSnap
 			return nil, err
 		}
 		o.record = &record{CapacityBytes: original.CapacityBytes, Source: source.String()}
-		if err := o.store.create(o.id, o.record, &source); err != nil {
+		if err := o.fileSystem.create(o.store, o.id, o.record, &source, original.Fork); err != nil {
 			return nil, err
 		}
 	}

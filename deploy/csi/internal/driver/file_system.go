@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -17,7 +19,10 @@ import (
 	"curvefs/csi/internal/mounttable"
 )
 
-const controllerTokenComment = "CSI controller"
+const (
+	controllerTokenComment = "CSI controller"
+	allTokens              = math.MaxUint32
+)
 
 // fileSystem owns the controller's mount of one file system. It is safe for concurrent use.
 type fileSystem struct {
@@ -26,6 +31,11 @@ type fileSystem struct {
 	workDir string
 	locks   keylock.Set // By object ID. The key `name` serializes mounting.
 	mount   atomic.Pointer[curvefs.Mount]
+
+	isFork       bool // It exists only during one call of within.
+	createsForks bool
+	sweeping     sync.Mutex // It is held during a pass of deleteUnusedForks.
+	sweepWanted  atomic.Bool
 }
 
 // lock returns the store and holds the lock of one object until the caller calls unlock.
@@ -65,9 +75,13 @@ func (f *fileSystem) open(ctx context.Context) (store, error) {
 // startMount revokes the tokens of earlier controllers, which fences one that is still running. Token IDs increase, so
 // of two controllers that start together, the one with the newer token fences the other.
 func (f *fileSystem) startMount() (store, error) {
-	created, token, err := f.cluster.CreateToken(f.name, "", controllerTokenComment)
+	var options []string
+	if f.isFork {
+		options = append(options, "--trust-client") // Otherwise the token is confined to the fork's root.
+	}
+	created, token, err := f.cluster.CreateToken(f.name, controllerTokenComment, options...)
 	if err == nil {
-		err = f.revokeTokens(controllerTokenComment, created.ID-1)
+		err = f.revokeTokens(f.name, controllerTokenComment, created.ID-1)
 	}
 	if err != nil {
 		return "", err
@@ -98,12 +112,12 @@ func (f *fileSystem) close() {
 	}
 }
 
-// revokeTokens revokes the tokens that have the comment and an ID of at most lastID.
-func (f *fileSystem) revokeTokens(comment string, lastID uint32) error {
-	tokens, err := f.cluster.FindTokens(f.name, comment)
+// revokeTokens revokes the tokens of the file system or fork `name` that have the comment and an ID of at most lastID.
+func (f *fileSystem) revokeTokens(name, comment string, lastID uint32) error {
+	tokens, err := f.cluster.FindTokens(name, comment)
 	for _, token := range tokens {
 		if token.ID <= lastID {
-			err = errors.Join(err, f.cluster.RevokeToken(f.name, token))
+			err = errors.Join(err, f.cluster.RevokeToken(name, token))
 		}
 	}
 	return err
@@ -118,7 +132,7 @@ func (f *fileSystem) removeIncomplete(s store) {
 			unlock, _ := f.locks.Lock(context.Background(), id.String())
 			if _, readErr := s.read(id); status.Code(readErr) == codes.NotFound {
 				slog.Info("removing an incomplete directory", "id", id)
-				err = errors.Join(err, s.remove(id))
+				err = errors.Join(err, f.remove(s, id))
 			}
 			unlock()
 		}

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -117,7 +118,7 @@ func (n *Node) describeMount(request stagingRequest) (m mounter.Request, err err
 	if err != nil {
 		return m, err
 	}
-	m.FileSystem = id.fileSystem
+	m.FileSystem = cmp.Or(request.GetPublishContext()[forkKey], id.fileSystem)
 	if m.Token, err = n.key.Open(m.VolumeID, request.GetPublishContext()[sealedTokenKey]); err != nil {
 		return m, status.Errorf(codes.FailedPrecondition, "the attachment of %s has no token for the key of this node; "+
 			"stop the volume's pods on this node until Kubernetes has deleted its VolumeAttachment", id)

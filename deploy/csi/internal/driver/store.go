@@ -34,6 +34,7 @@ type record struct {
 	CapacityBytes int64     `json:"capacity_bytes"`
 	Inodes        int64     `json:"inodes,omitempty"`
 	Source        string    `json:"source,omitempty"` // The ID of the object from which this one was cloned.
+	Fork          string    `json:"fork,omitempty"`   // The name of the fork that holds the files, if any. See forks.go.
 	Created       time.Time `json:"created"`
 	// The newest token that may have reached a node, and its secret, sealed with the controller's key.
 	Token       curvefs.Token `json:"token,omitzero"`
@@ -53,6 +54,8 @@ type store string
 
 func (id objectID) dir() string     { return filepath.Join(rootDir, string(id.kind), id.name) }
 func (id objectID) dataDir() string { return filepath.Join(id.dir(), dataName) }
+
+func (id objectID) tokenComment() string { return "CSI volume " + id.name }
 
 func (s store) path(parts ...string) string { return filepath.Join(string(s), filepath.Join(parts...)) }
 

@@ -22,8 +22,9 @@ const (
 	subdirKey = "subdir"
 	// A key in the secrets of a static volume.
 	tokenKey = "token"
-	// A key in the publish context of a dynamic volume.
+	// Keys in the publish context of a dynamic volume.
 	sealedTokenKey = "sealedToken"
+	forkKey        = "fork"
 
 	defaultCapacityBytes = 1 << 30
 )

@@ -1,6 +1,11 @@
 {{- $self := list . "controller" }}
 {{- $fileSystems := list }}
 {{- range .Values.storageClasses }}{{ $fileSystems = append $fileSystems .fileSystem }}{{ end }}
+{{- $forks := .Values.forks | default false }}
+{{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- if and (eq (dig "metadata" "labels" "app.kubernetes.io/component" "" .) "mounter")
+           (not (dig "metadata" "annotations" "curvefs.io/mounts-forks" "" .)) }}{{ $forks = false }}{{ end }}
+{{- end }}
 {{- $sidecars := list "provisioner" "attacher" "resizer" }}
 {{- if .Values.snapshots.enabled }}{{ $sidecars = append $sidecars "snapshotter" }}{{ end -}}
 apiVersion: apps/v1
@@ -31,6 +36,9 @@ spec:
             - --socket=/run/csi/csi.sock
             - --driver-name={{ .Values.driverName }}
             - --file-systems={{ uniq $fileSystems | join "," }}
+            {{- if not $forks }}
+            - --forks=false
+            {{- end }}
             - --work-dir=/run/curvefs/mounts
             - --token-key-file=/run/curvefs/secrets/token.key
           {{- include "csi.clientEnvironment" (list . "admin") | nindent 10 }}

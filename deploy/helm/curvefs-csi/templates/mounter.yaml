@@ -12,6 +12,7 @@ spec:
     metadata:
       labels: {{- include "csi.labels" $self | nindent 8 }}
         {{- with .Values.dataStore.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {curvefs.io/mounts-forks: "true"}
     spec:
       {{- include "csi.nodePodSettings" . | nindent 6 }}
       serviceAccountName: {{ .Release.Name }}-mounter
