@@ -363,6 +363,11 @@ def test_invitation_is_all_that_a_client_needs(box, monkeypatch):
     with curvefs.Client(created["invitation"]) as client, client.open("/file", "wb") as file:
         file.write(b"text")
     box.curvefs("cat", created["invitation"] + "/file", says="text")
+    with curvefs.Client(created["invitation"]) as client:
+        fork = client.create_fork("/", "job")
+        with curvefs.Client(fork.source) as job:
+            assert job.read_file("/file") == b"text" and fork.token is None
+        client.delete_fork(fork.name)
 
 
 def test_forks_are_created_and_deleted(box, fs, client):

@@ -387,7 +387,8 @@ function retentionCards(fs, retention) {
       : el('div.list', snapshots.map(s => fact(s.name, utcTime(s.created))).reverse())),
     card(`Backups (${count(backups.length)})`, fs.volume_bytes ? el('div.item.muted', 'A volume has backups only in a replica.')
       : backups.length === 0 ? hint('Create one', `curvefs backup create ${fs.name}${token}`) : health(backup)),
-    card('Replica', replica ? [fact('Store', replica.url), ...health(replica)] : hint('Add one', `curvefs replica add ${fs.name} URL`)),
+    card('Replica', replica ? [fact('Store', replica.url), ...health(replica)]
+      : fs.fork ? el('div.item.muted', 'A fork uses the replica of its family, which has none.') : hint('Add one', `curvefs replica add ${fs.name} URL`)),
     card('Trash',
       fact('Retention', retention.trash_seconds ? duration(retention.trash_seconds) : 'off'),
       fact('Entries', (retention.trash_truncated ? 'more than ' : '') + count(retention.trash_entries)),
