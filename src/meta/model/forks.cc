@@ -4,6 +4,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/gcm.h"
+#include "common/base/injected_bug.h"
 #include "common/base/protowire.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshot_retention.h"
@@ -25,7 +26,7 @@ const std::string& MoveToFs(FsId fs, std::string_view key, std::string* out) {
 // `root` becomes the child of a blank inode 1, which hides its former ancestors. Returns nullopt if nothing
 // changes.
 std::optional<std::string> WithoutBaseState(std::string_view key, std::string_view value, InodeId root) {
-  constexpr uint32_t kFlagsField = 13, kTombstonesField = 19, kFirstSnapshotField = 24;
+  constexpr int kFlagsField = 13, kTombstonesField = 19, kFirstSnapshotField = 24;
   if (KindOfKey(key) != KeyKind::kInode) return std::nullopt;
   const InodeId id = root != kRootInode ? SnapshotOwnerOf(key) : InodeId();
   if (id == kRootInode) return EncodeInode({.mode = S_IFDIR | 0755, .nlink = 2, .parent = kRootInode});
@@ -109,6 +110,7 @@ Result<bool> ForkView::ScanInherited(const Base& base, std::string from, std::st
       own.emplace_back(key, value);
       return true;
     }));
+    if (!changed.empty() && InjectedBug("fork_lists_deleted_records")) changed.clear();
     for (auto& [key, value] : changed) value.reset();
     kv::Replacements merged;  // Where both have a key, the union takes the pair from the first.
     std::ranges::set_union(own, changed, std::back_inserter(merged),

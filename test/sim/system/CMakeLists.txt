@@ -6,7 +6,7 @@ target_link_libraries(sim_os PUBLIC curvefs_test_support)
 add_library(sim_services OBJECT data_store.cc grpc.cc servers.cc)
 target_link_libraries(sim_services PUBLIC curvefs_fake_etcd curvefs_mds_process curvefs_metaserver_process curvefs_raft_etcd)
 add_executable(simulate accountant.cc administration.cc backups.cc cached_file.cc call_history.cc deployment.cc disasters.cc faults.cc
-               final_checks.cc host.cc importer.cc kernel.cc main.cc mount.cc oracle.cc programs.cc racer.cc relay.cc
+               final_checks.cc forks.cc host.cc importer.cc kernel.cc main.cc mount.cc oracle.cc programs.cc racer.cc relay.cc
                releaser.cc scenario.cc tinkerer.cc)
 target_link_libraries(simulate PRIVATE sim_os sim_services curvefs_cli)
 curvefs_link_first(simulate vfs client data fs tools metaserver metaserver_process raft)

@@ -35,7 +35,8 @@ class Accountant final : public Program {
   Status Verify(const View& view) override {
     if (view.live() || view.root.starts_with(".snapshots")) return StatusOnly(Walk(view));
     RETURN_IF_ERROR(StatusOnly(CompareUsage(view)));
-    if (!view.root.empty() || view.mount.is_tenant) return {};  // A clone has no quota.
+    // Clones and forks have no quota.
+    if (!view.root.empty() || view.mount.is_tenant || view.mount.is_fork) return {};
     ASSIGN_OR_RETURN(const uint64_t inode, view.mount.InodeNumber(limited_));
     ASSIGN_OR_RETURN(const auto quota, view.mount.Command("quota_get", {{"inode", inode}}));
     if (fs::NumberIn(quota, "bytes") != kMaxBytes)

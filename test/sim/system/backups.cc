@@ -266,6 +266,7 @@ void AwaitReplica(System& system) {
 }
 
 void RemoveReplica(System& system) {
+  system.has_replica = false;
   Must(scenario().standalone() ? ChangeStandaloneSettings(system,
                                                           [](proto::BackupSettings& settings) {
                                                             settings.clear_replica();

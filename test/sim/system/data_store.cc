@@ -66,6 +66,13 @@ class Bucket {
     return objects_.contains(key) ? std::optional(objects_.at(key).bytes) : std::nullopt;
   }
 
+  std::vector<std::string> Keys(const std::string& prefix) const {
+    std::vector<std::string> keys;
+    for (auto at = objects_.lower_bound(prefix); at != objects_.end() && at->first.starts_with(prefix); ++at)
+      keys.push_back(at->first);
+    return keys;
+  }
+
   static void Refuse(Exchange& e, int status, std::string_view code) {
     e.status = status;
     e.text = fmt::format("<Error><Code>{}</Code></Error>", code);
@@ -243,6 +250,11 @@ void SetObject(const std::string& key, const std::optional<std::string>& bytes) 
 std::optional<std::string> FindObject(const std::string& key) {
   const os::IgnoreRaces ignore;
   return bucket.Find(key);
+}
+
+std::vector<std::string> ListObjects(const std::string& prefix) {
+  const os::IgnoreRaces ignore;
+  return bucket.Keys(prefix);
 }
 
 SIM_REPLACE_SYMBOL(

@@ -3,6 +3,7 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "test/sim/os/os.h"
 
@@ -26,5 +27,6 @@ inline constexpr char kVersionedPrefix[] = "versioned/";
 // These access the bucket at once, as another program. Nullopt stands for no object.
 void SetObject(const std::string& key, const std::optional<std::string>& bytes);
 std::optional<std::string> FindObject(const std::string& key);
+std::vector<std::string> ListObjects(const std::string& prefix);
 
 }  // namespace curvefs::sim

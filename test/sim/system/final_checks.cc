@@ -58,6 +58,15 @@ Status DeleteEverything(Mount& mount) {
   return scenario().store() == Scenario::kS3 ? StatusOnly(mount.Command("backup_create")) : Status();
 }
 
+// The forks then depend on records and objects that only their holds retain.
+void EmptyOrigin(System& system) {
+  Mount& mount = *system.mounts.front();
+  mount.MountAgain();
+  CheckCommand(DeleteEverything(mount));
+  os::Sleep(10s);
+  Must(mount.Unmount(), "unmount");
+}
+
 // gc and fsck accept an inode or an object that some record still refers to, even if it is never freed.
 void CheckThatAllSpaceIsFreed(System& system) {
   Mount& mount = *system.mounts.front();
@@ -141,6 +150,7 @@ void CheckFinalState(System& system) {
     if (mount->disturbed && os::Chance(0.5)) CheckError(*mount, mount->Remount());
   }
   CheckMounts(system);
+  if (system.forks != nullptr) system.forks->Unmount();
   for (const auto& program : system.programs) program->Finish();
   if (scenario().Enables("disaster", scenario().writeback() ? 2 : 3)) {
     SurviveDisaster(system);
@@ -151,6 +161,11 @@ void CheckFinalState(System& system) {
   for (Mount* mount : system.mounts) Must(mount->Unmount(), "unmount " + mount->machine.name);
   system.deployment.AwaitHealth();
   CheckUnmounted(system, MayHaveLeaked(system));
+  if (system.forks != nullptr) {
+    if (deletes) EmptyOrigin(system);
+    system.forks->CheckFinalState(MayHaveLeaked(system));
+    if (deletes) system.forks->DeleteAll();
+  }
   deletes ? CheckThatAllSpaceIsFreed(system) : CheckBackups(system);
 }
 

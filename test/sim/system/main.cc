@@ -155,6 +155,7 @@ void Simulate() {
   system.mounts.front()->disk.SetIgnoreSyncs(scenario().Enables("sabotage_disk", 0));
   if (scenario().Enables("sabotage_locks", 0)) system.mounts.front()->process().Run(&CauseDataRace);
 
+  system.forks = StartForks(system);
   StartPrograms(system, duration);
   StartAdministration(system);
   StartFaults(system);

@@ -89,6 +89,7 @@ class Mount final : public Host {
   int shared_mappings = 0;        // The mappings of pages that other mounts also write.
   Duration metadata_timeout{};    // The option --timeout of the next process.
   bool is_tenant = false;         // It mounts only kWorkDirectory. Its paths still begin with that.
+  bool is_fork = false;
 
  private:
   Status Main() override;

@@ -34,6 +34,7 @@ class Scenario {
   bool disk_cache() { return writeback() || Enables("disk_cache", 4); }
   bool cache_group() { return !standalone() && store() == kS3 && Enables("cache_group", 3); }
   bool replica() { return store() != kDirectory && Enables("replica", 4); }
+  bool forks() { return !standalone() && store() == kS3 && Enables("forks", 3); }
   bool quotas() { return Enables("quotas", 4); }
   bool accountant() { return Enables("accountant", 4); }  // It has a quota that restricts no other program.
   bool kernel_caches() { return Enables("kernel_caches", 2); }

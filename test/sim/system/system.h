@@ -5,6 +5,17 @@
 
 namespace curvefs::sim {
 
+// The forks of a run. Call these methods after the faults have ended, and Unmount first.
+class Forks {
+ public:
+  virtual ~Forks() = default;
+
+  virtual void Unmount() = 0;
+  // Runs gc and fsck on each fork, and compares it with its model.
+  virtual void CheckFinalState(bool may_leak) = 0;
+  virtual void DeleteAll() = 0;
+};
+
 struct System {
   Mount& RandomMount() const { return *mounts[os::Below(mounts.size())]; }
   Mount& RandomFullMount() const { return *mounts[os::Below(mounts.size() - mounts.back()->is_tenant)]; }
@@ -20,6 +31,7 @@ struct System {
   Deployment deployment;
   std::vector<Mount*> mounts;
   Programs programs;
+  Forks* forks = nullptr;  // Null if the run has none.
   bool stopping = false;
   std::multiset<std::string> running;  // The names of the processes that Repeat has started.
 
@@ -44,6 +56,9 @@ void StartAdministration(System& system);
 // Sets the schedule of the backups, may add a replica, and compares deltas with full archives until the
 // system is stopping.
 void StartBackups(System& system);
+// Creates, changes, verifies and deletes forks until the system is stopping. Returns null if the run has
+// none.
+Forks* StartForks(System& system);
 // Waits until the replica has all changes. The mounts must be idle and synced.
 void AwaitReplica(System& system);
 void RemoveReplica(System& system);
