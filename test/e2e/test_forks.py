@@ -3,6 +3,7 @@ import errno
 import itertools
 import os
 import shutil
+import time
 
 import pytest
 
@@ -195,7 +196,12 @@ def test_tenant_forks_only_its_own_directory(box, cluster):
         child.fsck("--token-file", child.create_token(suffix, "--trust-client")[1])
     fs.curvefs("fs", "token", "revoke", fs.name, token_id)
     tenant.kill()
-    wait_until(lambda: not child.json("fs", "token", "list", child.name)[1:], "the fork loses the tenant's token")
+    leaked_id, leaked = fs.create_token("leaked")
+    survivor = fork(fs, fs.name, "leaked", "--token-file", leaked)
+    fs.curvefs("fs", "token", "revoke", fs.name, leaked_id)
+    for member in child, survivor:
+        wait_until(lambda: "created with the fork" not in member.curvefs("fs", "token", "list", member.name).stdout,
+                   "the fork loses its token")
 
 
 @pytest.mark.long
@@ -260,6 +266,59 @@ def test_family_is_restored_from_the_bucket_alone(box, private_cluster, s3):
             if member is whole:
                 assert (mount / "tree/.snapshots/inner/new-w").exists() and box.json("fork", "diff", mount)
         copy.fsck()
+
+
+@pytest.mark.long
+def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
+    fs = private_cluster.create_fs(box)
+    restore = ["restore", "--from", f"dir:{fs.store}"]
+    fs.curvefs("backup", "create", fs.name)
+    time.sleep(3)  # The health check compares seconds.
+    child = fork(fs, fs.name, "child")
+    fs.curvefs("backup", "create", child.name, says="its origin also needs")
+    private_cluster.wait_for_finding("backups", object=child.name, cause="older than the fork")
+    fs.curvefs(*restore, "without", says=f"not restored.*{child.name}")
+    fs.curvefs("takeover", "without", code=ANY_FAILURE, says=child.name)
+    fs.curvefs("backup", "create", fs.name)
+    private_cluster.wait_until_healthy()
+    fs.curvefs(*restore, "outdated")
+    with child.mount() as mount:
+        write_synced(mount / "later", DATA)
+        box.curvefs("backup", "create", mount)
+    fs.curvefs("takeover", "outdated", code=ANY_FAILURE, says=child.name)
+    fs.curvefs(*restore, "current")
+    fs.curvefs("takeover", "current")
+    with private_cluster.fs(box, f"current-{child.name}").mount() as mount:
+        write_synced(mount / "after", DATA)
+        assert has_data(mount / "later", DATA)
+
+
+@pytest.mark.long
+def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 2, "--trash", "1d")
+    with fs.mount() as origin:
+        for name in "inside", "outside":
+            (origin / name).mkdir()
+        for name in "abc":
+            write_synced(origin / "outside" / name, b"x")
+            os.link(origin / "outside" / name, origin / "inside" / name)
+        write_synced(origin / "deleted", 3 * DATA)
+        (origin / "deleted").unlink()
+        part, whole = (fork(fs, origin / path, path, "--capacity", "5M") for path in ("inside", ""))
+    with part.mount() as mount:
+        (mount / "a").unlink()
+        (mount / "b").rename(mount / "renamed")
+        os.link(mount / "renamed", mount / "linked")
+        for name in "renamed", "c":
+            with raises_errno(errno.ENOSPC, errno.EDQUOT):
+                write_synced(mount / name, 3 * DATA)
+            os.truncate(mount / name, 0)
+        write_synced(mount / "c", DATA)
+    part.assert_clean_after_gc()
+    assert part.json("quota", "check", part.name)["wrong"] == 0
+    mount = whole.mount()
+    wait_until(lambda: shutil.disk_usage(mount).free > 4 * MIB, "df leaves out the trash of the origin")
+    cluster.wait_until_healthy()
 
 
 @pytest.mark.long

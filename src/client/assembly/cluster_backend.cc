@@ -148,6 +148,7 @@ class ClusterBackend final : public Backend {
     snapshots_.emplace(*meta_, std::bind_front(&vfs::OperationMonitor::CountBulk, &meters_.operations));
     const InodeId fs_root = session_->fs().has_fork() ? InodeId(session_->fs().root_inode_id()) : kRootInode;
     meta_->SetFsRoot(fs_root);
+    if (session_->fs().has_fork()) meta_->quotas().SetInFork();
     forks_.emplace(
         *mds_, *meta_,
         client::ForkClient::Base{fs_, source_.ToString(), tls_, token_, session_->subdir(), options.subdir,

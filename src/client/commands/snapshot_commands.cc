@@ -554,7 +554,9 @@ Result<ControlFields> BackupCreate(FileSystem& fs, const ControlFields&, Control
           client::PurgeSnapshots(maintainer.snapshots().client(), [&] { return progress.cancelled(); });
       !s.ok())
     LogWarning("failed to release the space of old backups; will retry", {{"error", s}});
-  return BackupFields({manifest->id(), manifest});
+  ControlFields fields = BackupFields({manifest->id(), manifest});
+  if (fs.is_fork()) fields["fork"] = true;
+  return fields;
 }
 
 // Reports each backup, or only the one with "id". With "verify", also reads it. A bad one has the field

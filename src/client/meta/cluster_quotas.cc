@@ -108,8 +108,8 @@ Result<std::vector<Limit>> ClusterQuotas::QuotasAbove(InodeId inode) {
     const auto found = at == kRootInode ? meta::Inode() : names_.GetInode(at);
     if (!found) return Fail(found.error());
     // The reply lists all quotas of that copyset, and a subtree token may not ask about an ancestor.
-    const bool has_quota =
-        (found->flags & meta::kHasQuota) != 0 || (at == kRootInode && !quotas.empty() && limits().any());
+    const bool has_quota = (found->flags & meta::kHasQuota) != 0 ||
+                           (at == kRootInode && (!quotas.empty() || in_fork_) && limits().any());
     if (has_quota && std::ranges::find(quotas, at, &Limit::dir) == quotas.end()) {
       ASSIGN_OR_RETURN(const CopysetSessionPtr session, router_.SessionFor(at));
       const auto usage = FetchDirUsage(*session, PartitionOf(inode) == PartitionOf(at) ? inode : at);

@@ -20,6 +20,8 @@ class ClusterQuotas final : public QuotaClient {
     limit_bytes_ = limits.bytes;
     limit_inodes_ = limits.inodes;
   }
+  // The counters of a fork's partitions include the trash of its base, so they do not show how full it is.
+  void SetInFork() { in_fork_ = true; }
   meta::Quota limits() const { return {limit_bytes_, limit_inodes_}; }
 
   Result<MetaUsage> Usage() override;
@@ -47,6 +49,7 @@ class ClusterQuotas final : public QuotaClient {
   PartitionRouter& router_;
   NamespaceClient& names_;
   std::atomic<uint64_t> limit_bytes_{0}, limit_inodes_{0};
+  std::atomic<bool> in_fork_{false};
   struct KnownUsage {
     MetaUsage usage;
     bool outdated = false;  // The last request failed.

@@ -22,9 +22,11 @@
 namespace curvefs::meta {
 
 // Returns the directory whose delegation covers `inode`: its primary parent. Returns 0 for a directory, an
-// orphan, and a file in another partition than that parent.
+// orphan, a file in another partition than that parent, and a file with an anchor.
 inline InodeId CoveringDirectory(const Inode& inode) {
-  if (inode.is_dir() || inode.nlink == 0 || PartitionOf(inode.parent) != PartitionOf(inode.id)) return {};
+  if (inode.is_dir() || inode.nlink == 0 || inode.anchor ||
+      PartitionOf(inode.parent) != PartitionOf(inode.id))
+    return {};
   return inode.parent;
 }
 

@@ -26,17 +26,21 @@ const std::string& MoveToFs(FsId fs, std::string_view key, std::string* out) {
 // `root` becomes the child of a blank inode 1, which hides its former ancestors. Returns nullopt if nothing
 // changes.
 std::optional<std::string> WithoutBaseState(std::string_view key, std::string_view value, InodeId root) {
-  constexpr int kFlagsField = 13, kTombstonesField = 19, kFirstSnapshotField = 24;
+  constexpr int kFlagsField = 13, kAnchorField = 18, kTombstonesField = 19, kFirstSnapshotField = 24;
   if (KindOfKey(key) != KeyKind::kInode) return std::nullopt;
   const InodeId id = root != kRootInode ? SnapshotOwnerOf(key) : InodeId();
   if (id == kRootInode) return EncodeInode({.mode = S_IFDIR | 0755, .nlink = 2, .parent = kRootInode});
+  const uint64_t flags = kHasQuota | (id ? uint64_t{kHasLinks} : 0);
   bool any = id == root;
   for (ProtoReader r(value); r.Next();) {
     any |= r.field() == kTombstonesField || r.field() >= kFirstSnapshotField ||
-           (r.field() == kFlagsField && (r.number() & kHasQuota) != 0);
+           (r.field() == kFlagsField && (r.number() & flags) != 0) || r.field() == kAnchorField;
   }
   auto inode = any ? DecodeInode(InodeId(), value) : Fail(Code::kNotFound);
   if (!inode) return std::nullopt;
+  // Its primary parent may be outside the fork. See Txn::PutInode.
+  if (id && inode->nlink > 0 && ((inode->flags & kHasLinks) != 0 || inode->anchor))
+    inode->anchor = kRootInode;
   if (id == root) inode->parent = kRootInode;
   inode->flags &= ~uint32_t{kHasQuota};
   inode->snapshots_digest = inode->snapshot_bytes = inode->tombstones = 0;

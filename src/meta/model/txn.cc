@@ -90,7 +90,8 @@ UsageShare ShareIn(InodeId dir, const Inode& inode) {
 }
 
 UsageShare ShareOf(const Inode& inode) {
-  if (inode.nlink > 0 && inode.id != kRootInode) return ShareIn(inode.parent, inode);
+  if (inode.nlink > 0 && inode.id != kRootInode)
+    return ShareIn(inode.anchor > kRootInode ? inode.anchor : inode.parent, inode);
   return {.bytes = inode.is_file() ? inode.length : 0};
 }
 
@@ -134,6 +135,14 @@ Result<Inode> Txn::GetDirectory(InodeId id) const {
 }
 
 void Txn::PutInode(const Inode& inode) {
+  // In the fork of a directory, no quota may cover the primary parent of an inherited hard link. Once such a
+  // file grows, it is charged to the root.
+  if (inode.anchor == kRootInode && inode.nlink > 0 && fs().root != kRootInode &&
+      inode.length > Reader::GetInode(inode.id).value_or(Inode()).length) {
+    Inode charged = inode;
+    charged.anchor = fs().root;
+    return PutInode(charged);
+  }
   // An inode that was not read before is new, so its initial share is empty.
   if (fs().track_usage) TrackUsageOf(inode.id, {}).after = ShareOf(inode);
   Set(InodeKey(fs().fs, inode.id), EncodeInode(inode));
@@ -152,11 +161,12 @@ void Txn::AddDentry(Inode* parent, std::string_view name, Inode* child) {
       EncodeDentry({child->id, child->mode >> 12}));
   if (child->is_dir() || !child->parent) {
     child->parent = parent->id;
+    child->anchor = InodeId();
   } else {
     Set(LinkKey(fs().fs, child->id, parent->id, name), {});
     child->flags |= kHasLinks;
   }
-  child->former_parent = child->anchor = InodeId();
+  child->former_parent = InodeId();
   ++parent->length;
   if (child->is_dir()) ++parent->nlink;
   parent->mtime = parent->ctime = now_;
@@ -170,7 +180,7 @@ Status Txn::RemoveDentry(Inode* parent, std::string_view name, Inode* child) {
   } else {
     RETURN_IF_ERROR(RemoveLinkRecord(parent->id, name, child));
   }
-  if (!child->parent) child->former_parent = parent->id;
+  if (!child->parent) child->former_parent = parent->id, child->anchor = InodeId();
   if (parent->length > 0) --parent->length;
   if (child->is_dir() && parent->nlink > 2) --parent->nlink;
   parent->mtime = parent->ctime = now_;

@@ -1,5 +1,6 @@
 #include "tools/admin/fork_restore.h"
 
+#include "client/assembly/cluster_data.h"
 #include "client/assembly/fs_info.h"
 #include "client/features/snapshots/forks.h"
 #include "common/base/format.h"
@@ -108,6 +109,39 @@ Status RestoreForks(Cluster& cluster, const proto::FsInfo& base, const fs::Backu
       (void)client::DeleteFork(cluster.mds(), name, access.token);
   }
   return {};
+}
+
+Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
+                                                     fs::ObjectsOptions store, bool or_outdated) {
+  ASSIGN_OR_RETURN(const proto::FsInfo first, fs::FindFs(cluster.mds(), family));
+  std::vector<std::string> names;
+  if (first.has_volume()) return names;
+  store.with_forks = true;
+  ASSIGN_OR_RETURN(const auto opened, fs::OpenDataStore(Disk::Posix(), first, store, /*read_only=*/true));
+  ASSIGN_OR_RETURN(const auto newest, tools::ListBackupsOfForks(*opened.store));
+  if (newest.empty()) return names;
+  ASSIGN_OR_RETURN(const auto all, ListFileSystems(cluster));
+  ASSIGN_OR_RETURN(const ClusterReport report,
+                   or_outdated ? CollectClusterReport(cluster, Verification::kNone) : ClusterReport());
+  for (const auto& [id, object] : newest) {
+    const auto fork = std::ranges::find_if(all.fs(), [&](const proto::FsInfo& fs) {
+      return fs.fork().family_fs_id() == fs::FamilyIdOf(first) &&
+             std::pair(fs.fork().number(), fs.fork().tag()) == id;
+    });
+    const bool exists = fork != all.fs().end();
+    if (exists && (!or_outdated || fork->state() == proto::FS_DELETING)) continue;
+    ASSIGN_OR_RETURN(const store::ObjectStat stat, opened.store->Stat(object));
+    ASSIGN_OR_RETURN(const auto bytes, opened.store->ReadWhole(object, stat.digest));
+    proto::BackupManifest manifest;
+    proto::FsImage image;
+    if (!manifest.ParseFromString(std::string(bytes->data(), bytes->size())) ||
+        !image.ParseFromString(manifest.image()))
+      continue;
+    if (!exists || DescribeBackups(report, *fork, /*of_replica=*/false).value_or(BackupState()).snapshot <
+                       manifest.snapshot_id())
+      names.push_back(ToPrintable(image.name()));
+  }
+  return names;
 }
 
 }  // namespace curvefs::admin

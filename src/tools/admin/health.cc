@@ -619,6 +619,20 @@ std::string WhoFollowsSchedules(const proto::FsInfo& fs) {
       service.obstacle().empty() ? "none of this version is running" : ToPrintable(service.obstacle()));
 }
 
+void CheckOriginIsBackedUp(const ClusterReport& report, const proto::FsInfo& fork, bool of_replica,
+                           HealthCheck* check) {
+  const proto::FsInfo* origin = report.FindFs(fork.fork().base_fs_id());
+  const auto state = origin != nullptr ? DescribeBackups(report, *origin, of_replica) : std::nullopt;
+  const Duration age = std::chrono::seconds(report.time.sec() - fork.fork().created_s());
+  // Both ages are rounded to seconds.
+  if (!state || state->age.value_or(Duration::max()) <= age + std::chrono::seconds(1) ||
+      age < 5 * state->interval)
+    return;
+  check->Add(kWarning, FsName(fork),
+             "its backups cannot be restored, because all backups of its origin are older than the fork",
+             fmt::format("run 'curvefs backup create {}'", FsArgument(*origin)));
+}
+
 // Checks the backups in the data stores, or in the replicas.
 void CheckBackupStores(const ClusterReport& report, bool of_replica, HealthCheck* check) {
   const std::string_view where = of_replica ? "replica" : "data store";
@@ -641,6 +655,7 @@ void CheckBackupStores(const ClusterReport& report, bool of_replica, HealthCheck
                  fmt::format("the backups in its {} have not been verified for days", where),
                  WhoFollowsSchedules(fs));
     }
+    if (fs.has_fork() && state->age) CheckOriginIsBackedUp(report, fs, of_replica, check);
     if (state->interval == Duration()) continue;
     ++count;
     largest_lag = std::max(largest_lag, state->lag);
@@ -746,7 +761,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
     if (!usage) continue;
     const auto name = [&] { return FsName(fs); };
     const std::string action = fmt::format("raise the limit with 'curvefs fs update {}", fs.fs_name());
-    if (fs.has_fork() && fs.root_inode_id() != kRootInode.value) continue;  // Its limits appear as a quota.
+    if (fs.has_fork()) continue;  // Its limits appear as a quota.
     examine(name, usage->bytes(), fs.capacity(), true, action + " --capacity SIZE'");
     examine(name, usage->inodes(), fs.inodes(), false, action + " --inodes N'");
     examine([&] { return "the volume of " + name(); }, usage->volume_bytes(), fs.volume().volume_size(), true,

@@ -51,7 +51,8 @@ Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
       {"capacity", fs.capacity()}, {"inodes", fs.inodes()},    {"volume_bytes", fs.volume().volume_size()},
       {"used_bytes", nullptr},     {"used_inodes", nullptr},   {"require_token", fs.require_token()}};
   if (fs.has_fork()) json["fork"] = ForkToJson(fs);
-  if (const auto usage = report.UsageOf(fs.fs_id())) {
+  // The counters of a fork include what it does not show of its origin.
+  if (const auto usage = report.UsageOf(fs.fs_id()); usage && !fs.has_fork()) {
     json["used_bytes"] = usage->bytes();
     json["used_inodes"] = usage->inodes();
   }

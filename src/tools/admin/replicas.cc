@@ -198,6 +198,7 @@ std::optional<BackupState> DescribeBackups(const ClusterReport& report, const pr
             : static_cast<uint64_t>(std::abs(report.time.sec() - Timestamp{fs.replica().added_ns()}.sec()));
   }
   BackupState state{.interval = seconds(fs.has_volume() && !of_replica ? 0 : interval_s)};
+  state.snapshot = snapshot;
   if (snapshot != 0) state.age = seconds(age_s);
   if ((of_replica && snapshot == 0) || HasChangedSince(report, fs, snapshot))
     state.lag = seconds(snapshot != 0 ? std::min(age_s, AgeOfFirstChange(report, fs, snapshot)) : age_s);

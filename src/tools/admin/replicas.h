@@ -38,6 +38,7 @@ struct BackupState {
   std::optional<Duration> age;  // Of the newest complete backup, if there is one.
   Duration lag{};               // The age of the oldest change that this backup lacks.
   proto::BackupStatus status;
+  uint32_t snapshot = 0;  // That of the newest backup.
 };
 // Returns nullopt if the leader of partition 0 has not replied, or if `of_replica` is set and there is none.
 std::optional<BackupState> DescribeBackups(const ClusterReport& report, const proto::FsInfo& fs,

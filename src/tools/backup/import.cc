@@ -69,16 +69,10 @@ Status WriteSuperBlock(const proto::FsImage& image, OfflineStore& store) {
   return store.Commit(batch);
 }
 
-// Returns their numbers and tags.
-Result<std::set<std::pair<uint32_t, uint32_t>>> ListForksWithBackups(Disk& disk, fs::ObjectsOptions options) {
+Result<ForkBackups> ListBackupsOfForks(Disk& disk, fs::ObjectsOptions options) {
   options.with_forks = true;
   ASSIGN_OR_RETURN(const auto store, fs::OpenStoreOfUnknownFs(disk, options));
-  std::set<std::pair<uint32_t, uint32_t>> forks;
-  RETURN_IF_ERROR(store->List(FirstBackupIdOfFork(1), [&](const store::ObjectName& name) {
-    if (name.block == 0) forks.emplace(ForkNumberOf(name.object_id), name.fs.value);
-    return true;
-  }));
-  return forks;
+  return tools::ListBackupsOfForks(*store);
 }
 
 Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const OpenBackupOptions& options,
@@ -97,9 +91,9 @@ Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const Open
   const fs::StoreUrl url =
       fs::ResolveStoreUrl({}, /*fresh=*/true, options.store, "").value_or(fs::StoreUrl());
   fs::Buckets buckets(disk, url, options.store);
-  std::optional<Result<std::set<std::pair<uint32_t, uint32_t>>>> forks;
+  std::optional<Result<ForkBackups>> forks;
   const auto with_fork = [&](const proto::SnapshotHold& hold) {
-    if (options.with_forks && !forks) forks = ListForksWithBackups(disk, options.store);
+    if (options.with_forks && !forks) forks = ListBackupsOfForks(disk, options.store);
     return forks && *forks && (*forks)->contains({hold.fork_number(), hold.fork_tag()});
   };
   ASSIGN_OR_RETURN(backup->verified, fs::VerifyBackup(*backup->store, buckets, listed.id, backup->keys,
@@ -302,6 +296,15 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
   RETURN_IF_ERROR(dir->MarkReady());
   (void)disk.Remove(path + kRestoreProgressFile);
   return dir->MarkClean();
+}
+
+Result<ForkBackups> ListBackupsOfForks(store::ObjectStore& store) {
+  ForkBackups forks;
+  RETURN_IF_ERROR(store.List(FirstBackupIdOfFork(1), [&](const store::ObjectName& name) {
+    if (name.block == 0) forks[{ForkNumberOf(name.object_id), name.fs.value}] = name;
+    return true;
+  }));
+  return forks;
 }
 
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {

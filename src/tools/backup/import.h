@@ -52,6 +52,11 @@ uint64_t FindInterruptedRestore(Disk& disk, const std::string& dir);
 Status ImportStandalone(Disk& disk, const std::string& dir, const Original& original,
                         const std::string& recovery_key = "");
 
+// The manifest of each fork's newest backup, by the fork's number and tag.
+using ForkBackups = std::map<std::pair<uint32_t, uint32_t>, store::ObjectName>;
+// `store` must have been opened with ObjectsOptions::with_forks.
+Result<ForkBackups> ListBackupsOfForks(store::ObjectStore& store);
+
 // A backup that has been verified.
 struct OpenedBackup {
   std::unique_ptr<store::ObjectStore> store;

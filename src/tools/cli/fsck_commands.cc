@@ -1,5 +1,6 @@
 // `curvefs fsck`, `gc`, `dump` and `takeover`, which open a standalone or cluster file system without
 // mounting it.
+#include <absl/strings/str_join.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,6 +17,7 @@
 #include "client/stores/objects.h"
 #include "common/base/private_path.h"
 #include "common/config/values.h"
+#include "tools/admin/fork_restore.h"
 #include "tools/backup/dump.h"
 #include "tools/backup/outdated_copy.h"
 #include "tools/cli/commands.h"
@@ -256,11 +258,31 @@ struct TakeoverArgs : TargetArgs {
   bool force = false;
 };
 
+// The takeover applies to the whole family.
+Status CheckForksAreCurrent(const TakeoverArgs& args) {
+  MdsArgs family{.fs = args.source};
+  family.cluster.name = args.access.cluster;
+  family.cluster.tls = args.access.tls;
+  RETURN_IF_ERROR(ResolveFsName(&family));
+  ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(family.cluster));
+  fs::ObjectsOptions store{.s3_ca = args.access.s3_ca};
+  if (!args.access.data.empty()) store.data = fs::AbsoluteStoreUrl(args.access.data);
+  ASSIGN_OR_RETURN(const auto left,
+                   admin::FindForksLeftBehind(cluster, family.fs, store, /*or_outdated=*/true));
+  if (left.empty()) return {};
+  return {Code::kNotPermitted,
+          fmt::format("the data store has backups of forks that this copy does not know, and which may have "
+                      "newer files: {}; restore "
+                      "them with 'curvefs restore --takeover', or pass --force to give those files up",
+                      absl::StrJoin(left, ", "))};
+}
+
 Status RunTakeover(TakeoverArgs args) {
   RETURN_IF_ERROR(ResolveTarget(args, /*modifies=*/true));
   if (!args.force) {
     RETURN_IF_ERROR(args.is_cluster() ? tools::CheckClusterCopyIsCurrent(args.source, args.access)
                                       : tools::CheckCopyIsCurrent(Disk::Posix(), args.source));
+    if (args.is_cluster()) RETURN_IF_ERROR(CheckForksAreCurrent(args));
   }
   RETURN_IF_ERROR(args.is_cluster() ? tools::TakeOverClusterStore(args.source, args.access)
                                     : fs::TakeOverStore(Disk::Posix(), args.source));

@@ -1,5 +1,7 @@
 // `curvefs restore`, `load` and `fs share`, which differ in where the records come from, and `curvefs
 // restore-mds`.
+#include <absl/strings/str_join.h>
+
 #include <fstream>
 #include <iostream>
 #include <thread>
@@ -171,6 +173,17 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   if (const auto& forks = args.forks.restored; !forks.empty())
     args.Report({{"forks", forks}},
                 fmt::format("restored {}; see 'curvefs fork list {}'", CountOf(forks.size(), "fork"), name));
+  if (const auto left =
+          admin::FindForksLeftBehind(cluster, name, {.s3_ca = args.store.s3_ca}, /*or_outdated=*/false);
+      !left) {
+    PrintWarning("cannot check whether all forks have been restored: " + left.error().message());
+  } else if (!left->empty()) {
+    PrintWarning(
+        fmt::format("these forks have backups, but were not restored, because each also needs a backup of "
+                    "its origin that is "
+                    "newer than the fork; their objects stay in the data store: {}",
+                    absl::StrJoin(*left, ", ")));
+  }
   const bool invites = NewInvitation(cluster).has_value();
   if (!access.token.empty() && !invites)
     args.Report({{"token", access.token}},

@@ -345,6 +345,8 @@ Status RunBackupCreate(Connections& connections, const SnapshotArgs& args) {
       fmt::format("created backup {} with {} in {}{}\n", NumberIn(backup, "id"),
                   CountOf(NumberIn(backup, "inodes"), "inode"),
                   FlagIn(backup, "incremental") ? "a delta of " : "", SizeIn(backup, "stored_bytes")));
+  if (FlagIn(backup, "fork") && !args.json)
+    Print("to restore this fork, its origin also needs a backup that is newer than the fork\n");
   return {};
 }
 

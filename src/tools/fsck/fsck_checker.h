@@ -147,20 +147,19 @@ class Checker {
   // fsck_scan.cc: parses every record and collects the facts.
   Status ScanAll();
   Status FindVisibleInodes();
-  // In a fork: whether the inode is left over from the base, because it was deleted there or lay outside the
-  // source.
-  bool IsHidden(InodeId id) const {
+  bool IsInherited(InodeId id) const {
     const auto first_own = first_own_inode_.find(PartitionOf(id));
-    return first_own != first_own_inode_.end() && (id.value & kInodeCounterMask) < first_own->second &&
-           !visible_.contains(id.value);
+    return first_own != first_own_inode_.end() && (id.value & kInodeCounterMask) < first_own->second;
   }
+  // Whether the inode is left over from the base, because it was deleted there or lay outside the source.
+  bool IsHidden(InodeId id) const { return IsInherited(id) && !visible_.contains(id.value); }
   // Whether the base of a fork keeps this object or loan. The fork's counts for it mean nothing.
   bool IsInherited(ObjectId id) const {
     return fork_number_ != 0 && ForkNumberOf(ObjectId(id.value & ~meta::kLoanBit)) != fork_number_;
   }
   // Whether the file may have names that the fork of a directory does not show.
-  bool MayHaveHiddenNames(const InodeFacts& facts) const {
-    return root_ != kRootInode && (facts.flags & meta::kHasLinks) != 0;
+  bool MayHaveHiddenNames(InodeId id, const InodeFacts& facts) const {
+    return root_ != kRootInode && !facts.is_dir() && IsInherited(id);
   }
   void ScanPair(std::string_view key, std::string_view value);
   void CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user);

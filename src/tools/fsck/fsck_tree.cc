@@ -185,7 +185,7 @@ void Checker::CountPrimaryName(const meta::ParsedKey& key, InodeId child_id, Ino
 
 // Checks the parent field of a file, which names the directory that its usage is charged to.
 void Checker::CheckPrimaryParent(InodeId id, const InodeFacts& facts) {
-  if (!super_ || facts.is_dir() || facts.names == 0 || MayHaveHiddenNames(facts)) return;
+  if (!super_ || facts.is_dir() || facts.names == 0 || MayHaveHiddenNames(id, facts)) return;
   InodeId primary_parent = facts.primary_parent;
   if (facts.primary_names == 0) {
     // Every dentry has a link record. Make the first one the primary dentry.
@@ -279,13 +279,13 @@ void Checker::CheckLinks(InodeId id, const InodeFacts& facts) {
   }
   if (!named) {
     if (facts.deleted_names > 0 && (facts.flags & meta::kRetired) != 0) return;  // It is in the trash.
-    if (MayHaveHiddenNames(facts) && facts.nlink > 0) return;
+    if (MayHaveHiddenNames(id, facts) && facts.nlink > 0) return;
     if (facts.orphan) return;  // The next mount purges it.
     AddRepairable("unreachable", "inode {} has no name; a repair moves it to /lost+found", id);
     return MoveToLostAndFound(id, facts);
   }
   const uint32_t links = facts.is_dir() ? 2 + facts.subdirs : facts.names;
-  if (facts.nlink < links || (facts.nlink > links && !MayHaveHiddenNames(facts))) {
+  if (facts.nlink < links || (facts.nlink > links && !MayHaveHiddenNames(id, facts))) {
     AddRepairable("link-count", "{} has link count {}, should be {}", DescribeInode(id), facts.nlink, links);
     EditInode(id)->nlink = links;
   }

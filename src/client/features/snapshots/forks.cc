@@ -10,16 +10,31 @@
 #include "common/net/token.h"
 
 namespace curvefs::client {
+namespace {
+
+constexpr Duration kForkTimeout = std::chrono::seconds(30);  // Several elections fit into it.
+
+// The MDS client of a mount gives up before an election has ended.
+template <typename F>
+auto AwaitLeader(const F& call) {
+  for (const SteadyTime until = Clock::System().Steady() + kForkTimeout;;
+       SleepFor(std::chrono::milliseconds(100))) {
+    auto result = call();
+    if (result || result.error().code() != Code::kUnavailable || Clock::System().Steady() >= until)
+      return result;
+  }
+}
+
+}  // namespace
 
 Status AwaitFork(MdsClient& mds, uint32_t fs_id) {
-  constexpr Duration kForkTimeout = std::chrono::seconds(30);  // Several elections fit into it.
   proto::GetFsInfoRequest request;
   request.set_fs_id(fs_id);
   const SteadyTime began = Clock::System().Steady();
   for (Duration waited{}; waited < kForkTimeout; waited = Clock::System().Steady() - began) {
     SleepFor(std::chrono::milliseconds(2) + waited / 16);
     const auto info = mds.Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", request);
-    if (!info && IsNoReply(info.error().code())) continue;
+    if (!info && info.error().code() == Code::kUnavailable) continue;
     if (!info || info->fs().state() == proto::FS_INITED) return StatusOnly(info);
     if (info->fs().state() != proto::FS_DELETING) continue;
     const proto::ForkInfo& fork = info->fs().fork();
@@ -71,7 +86,8 @@ Status ForkClient::Send(SnapshotMeta& meta, SnapshotId snapshot, proto::CreateFo
   if (live_.confined()) {
     ASSIGN_OR_RETURN(*request->mutable_grant(), Authorize(meta, snapshot, InodeId(request->root_inode_id())));
   }
-  const auto created = mds_.Call<proto::CreateForkResponse>("MdsService/CreateFork", *request);
+  const auto created =
+      AwaitLeader([&] { return mds_.Call<proto::CreateForkResponse>("MdsService/CreateFork", *request); });
   const Status s = created ? AwaitFork(mds_, created->fs_id()) : created.error();
   if (IsNoReply(s.code())) (void)DeleteFork(mds_, request->fs_name(), base_.token, request->uuid());
   return s;
@@ -85,7 +101,7 @@ Result<NewFork> ForkClient::Create(SnapshotMeta& meta, SnapshotClient& snapshots
   if (base_.requires_token) {
     ASSIGN_OR_RETURN(fork.token, net::NewToken());
     request.set_token_hash(net::TokenHash(fork.token));
-    if (auto invitation = NewInvitation(mds_, base_.tls)) {
+    if (auto invitation = AwaitLeader([&] { return NewInvitation(mds_, base_.tls); })) {
       invitation->fs = options.name;
       invitation->secret = fork.token;
       fork.invitation = invitation->ToString();

@@ -316,7 +316,7 @@ Status ExpireForks(StateTxn& txn, OpContext& context) {
       context.record_event("fs", FormatLogLine("deleted a fork that had expired", {{"fs", fs.fs_name()}}),
                            false);
       MarkDeleted(txn, fs);
-    } else if (info.account() != 0 &&
+    } else if (!info.creator_hash().empty() &&
                FindToken(state, fs.fork().base_fs_id(), info.creator_hash()) == nullptr) {
       const proto::FsToken* token = FindToken(state, fs.fs_id(), info.token_hash());
       // RevokeToken also removes the token's mounts.

@@ -136,7 +136,8 @@ Result<meta::Inode> DelegationManager::CheckGrantable(InodeRef ref, bool regular
     return Fail(Code::kInvalid, "the inode cannot be delegated: it has the wrong type");
   if (const DelegationTable::Entry* own = table_.Find(ref); own != nullptr && own->session == session)
     return inode;
-  if (quota_changes_ > 0 || !exchange_.MayDelegate(ref.fs, inode))
+  // The parent of a linked file with an anchor does not determine its quotas. See meta::Txn::PutInode.
+  if (quota_changes_ > 0 || (inode.nlink > 0 && inode.anchor) || !exchange_.MayDelegate(ref.fs, inode))
     return Fail(NotDelegated("a quota is being changed"));
   if (inode.nlink == 0) return Fail(NotDelegated("it has been removed"));
   if (table_.FindCovering(ref.fs, inode) != nullptr || table_.HasDelegatedFiles(ref) ||

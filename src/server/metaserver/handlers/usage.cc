@@ -36,7 +36,9 @@ Status GetDirUsage(const MetaTarget& target, const meta::Reader& reader, const p
   for (const QuotaUsage& limit : usage->QuotasAbove(inode.is_dir() ? inode.id : inode.parent)) {
     if (!limit.proxy) QuotaToWire(limit, out->add_limit());
   }
-  const bool quotas_known = target.copyset->exchange().MayDelegate(reader.fs().fs, inode);
+  // An inherited hard link in a fork changes its quotas with the first write that extends it.
+  const bool quotas_known = (inode.nlink == 0 || inode.anchor != kRootInode) &&
+                            target.copyset->exchange().MayDelegate(reader.fs().fs, inode);
   out->set_headroom_bytes(quotas_known ? usage->HeadroomBytes(usage->ChargeOf(inode)) : 0);
   return {};
 }

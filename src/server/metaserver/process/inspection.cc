@@ -144,7 +144,9 @@ void DescribeQuotas(const HostedCopyset& hosted, proto::FsUsage* out) {
       hosted.group->leads() ? hosted.copyset->file_systems().FindTracker(FsId(out->fs_id())) : nullptr;
   if (tracker == nullptr || tracker->usage() == nullptr || !tracker->usage()->has_quotas()) return;
   std::vector<QuotaUsage> quotas = tracker->usage()->AllQuotas();
-  std::erase_if(quotas, [](const QuotaUsage& q) { return q.dir == kRootInode; });
+  // The counters of the partitions show whether the capacity is reached, except in a fork.
+  if (!SuperBlockOf(hosted, FsId(out->fs_id())).base.fs)
+    std::erase_if(quotas, [](const QuotaUsage& q) { return q.dir == kRootInode; });
   std::ranges::stable_sort(quotas, std::greater(), UsedFraction);
   quotas.resize(std::min(quotas.size(), kMaxQuotasReported));
   for (const QuotaUsage& q : quotas) QuotaToWire(q, out->add_quota());

@@ -410,7 +410,9 @@ bool UsageExchange::MayDelegate(FsId fs, const meta::Inode& inode) {
   if (current->subscriber.recalling() || current->authority.recalling()) return false;
   if (!current->tree().complete()) return !current->authority.PeersMayHaveQuotas();
   if (current->tree().has_quotas() && !current->authority.ready()) return false;
-  return std::ranges::all_of(std::array{inode.is_dir() ? inode.id : meta::NearestDirectoryOf(inode),
+  return std::ranges::all_of(std::array{inode.is_dir()    ? inode.id
+                                        : inode.nlink > 0 ? meta::ShareOf(inode).primary_parent
+                                                          : meta::NearestDirectoryOf(inode),
                                         meta::UserSubject(inode.uid), meta::GroupSubject(inode.gid)},
                              [&](InodeId subject) { return current->subscriber.KnowsQuotasAbove(subject); });
 }
