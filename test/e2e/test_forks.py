@@ -302,6 +302,10 @@ def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, cluster):
         for name in "abc":
             write_synced(origin / "outside" / name, b"x")
             os.link(origin / "outside" / name, origin / "inside" / name)
+        for i in range(4):  # Some of them are in another partition than their parents.
+            (origin / f"inside/{i}/below").mkdir(parents=True)
+            write_synced(origin / f"inside/{i}/below/file", b"x")
+            os.link(origin / f"inside/{i}/below/file", origin / f"inside/{i}/below/link")
         write_synced(origin / "deleted", 3 * DATA)
         (origin / "deleted").unlink()
         part, whole = (fork(fs, origin / path, path, "--capacity", "5M") for path in ("inside", ""))
@@ -313,6 +317,10 @@ def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, cluster):
             with raises_errno(errno.ENOSPC, errno.EDQUOT):
                 write_synced(mount / name, 3 * DATA)
             os.truncate(mount / name, 0)
+        for i in range(4):
+            box.curvefs("quota", "set", mount / str(i), "--bytes", "100K")
+            with raises_errno(errno.EDQUOT):
+                write_synced(mount / f"{i}/below/file", DATA)
         write_synced(mount / "c", DATA)
     part.assert_clean_after_gc()
     assert part.json("quota", "check", part.name)["wrong"] == 0

@@ -153,7 +153,6 @@ int64_t BootTimeNs() {
   return now.tv_sec * 1'000'000'000 + now.tv_nsec;
 }
 
-// The start time is field 22 of /proc/PID/stat; see proc_pid_stat(5).
 bool IsInContainer(const Caller& caller) {
   // The line has the id in the namespace of /proc, and one more for each namespace below it.
   const auto depth = [](const std::string& process) {
@@ -165,6 +164,7 @@ bool IsInContainer(const Caller& caller) {
   return caller.pid == 0 || depth(std::to_string(caller.pid)) != depth("self");
 }
 
+// The start time is field 22 of /proc/PID/stat; see proc_pid_stat(5).
 std::optional<ProcessStart> StartOfProcess(uint32_t tid) {
   ProcessStart process;
   std::ifstream status("/proc/" + std::to_string(tid) + "/status");

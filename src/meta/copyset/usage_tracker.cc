@@ -98,6 +98,19 @@ Result<std::vector<meta::UsageChange>> UsageTracker::Check(meta::Txn& txn) {
   std::vector<meta::UsageChange> changes;
   if (!tree_) return changes;
   changes = txn.usage_changes();
+  // Txn::PutInode charges an inherited hard link to the root of a fork if in doubt. It must not escape a
+  // quota.
+  for (const auto& [id, before, after] :
+       txn.fs().root != kRootInode ? changes : std::vector<meta::UsageChange>()) {
+    if (after.primary_parent != txn.fs().root || !before.primary_parent ||
+        before.primary_parent == after.primary_parent || tree_->QuotasAbove(before.primary_parent).empty())
+      continue;
+    meta::Inode file = txn.GetInode(id).value_or(meta::Inode());
+    if (file.anchor != txn.fs().root || file.parent != before.primary_parent) continue;
+    file.anchor = kRootInode;
+    txn.PutInode(file);
+    changes = txn.usage_changes();
+  }
   if (!tree_->complete() || txn.bypasses_quotas()) return changes;
   if (txn.required_space()) RETURN_IF_ERROR(tree_->Check(txn.changes_to_check(), txn.quota_credit()));
   RETURN_IF_ERROR(txn.allows_quota_excess() ? tree_->CheckWithExcess(changes)

@@ -4,6 +4,7 @@
 #include <string>
 
 #include "common/base/format.h"
+#include "common/base/hash.h"
 #include "meta/model/keys.h"
 #include "meta/model/lock_guard.h"
 #include "meta/model/records.h"
@@ -40,6 +41,30 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
   return {};
 }
 
+namespace {
+
+// The id range of a fork has no room for epochs, so its counter skips a distance that depends on the epoch.
+Status SkipObjectIdsOfForks(Txn& txn, FsId base, uint64_t generation) {
+  constexpr uint64_t kMinGap = uint64_t{1} << 36;
+  std::vector<FsId> forks;
+  RETURN_IF_ERROR(txn.view().ScanPrefix(
+      KindPrefix(base, PartitionId(0), KeyKind::kHold), [&](std::string_view key, std::string_view) {
+        if (ParsedKey hold; ParseKey(key, &hold) && hold.delegated_fs != base)
+          forks.push_back(hold.delegated_fs);
+        return true;
+      }));
+  for (const FsId fork : forks) {
+    const FsContext context{.fs = fork};
+    ASSIGN_OR_RETURN(PartitionRecord counters, Reader(txn.view(), context).GetPartition(PartitionId(0)));
+    counters.next_object_id += kMinGap + Xxh3(std::to_string(generation)) % kMinGap;
+    txn.Set(PartitionKey(fork, PartitionId(0)), EncodePartition(counters));
+    RETURN_IF_ERROR(SkipObjectIdsOfForks(txn, fork, generation));
+  }
+  return {};
+}
+
+}  // namespace
+
 Result<uint64_t> AdvanceStoreGeneration(Txn& txn, uint64_t store_generation, uint32_t step) {
   const FsContext owner{.fs = txn.fs().base.family ? txn.fs().base.family : txn.fs().fs};
   ASSIGN_OR_RETURN(SuperBlock super, Reader(txn.view(), owner).GetSuperBlock());
@@ -56,6 +81,7 @@ Result<uint64_t> TakeOverStore(Txn& txn, uint64_t store_generation) {
   RETURN_IF_ERROR(CheckPartitionPresent(txn.view(), super.fs, PartitionId(0)));
   ASSIGN_OR_RETURN(super.store_generation, NextStoreEpoch(super.store_generation, store_generation));
   RETURN_IF_ERROR(SkipObjectIdsToEpoch(txn, super.store_generation));
+  RETURN_IF_ERROR(SkipObjectIdsOfForks(txn, super.fs, super.store_generation));
   txn.Set(SuperBlockKey(super.fs), EncodeSuperBlock(super));
   return super.store_generation;
 }

@@ -27,6 +27,13 @@ Result<bool> FalseIfMissing(const Status& s) {
   return Fail(s);
 }
 
+// The leader of a new fork can serve requests before it knows the fork's other copysets.
+template <typename T>
+Result<T> RetryIfUnknown(const Reader& reader, Result<T> result) {
+  if (result || result.error().code() != Code::kWrongPartition || !reader.fs().base.fs) return result;
+  return Fail(Code::kUnavailable, "the other partitions of the fork are not known yet; retry");
+}
+
 }  // namespace
 
 Result<Subtree> Subtree::At(const Reader& reader, std::string_view path, RemoteTree* remote) {
@@ -52,14 +59,14 @@ Result<Inode> Subtree::Get(InodeId id) const {
 // Returns 0 if there is no such directory.
 Result<InodeId> Subtree::FindSubdirectory(InodeId parent, std::string_view name) const {
   if (IsRemote(parent)) return name.empty() ? InodeId() : remote_->Lookup(parent, name);
-  const auto entry = reader_.GetDentry(parent, name);
+  const auto entry = RetryIfUnknown(reader_, reader_.GetDentry(parent, name));
   if (!entry && entry.error().code() != Code::kNotFound) return Fail(entry.error());
   return entry && S_ISDIR(entry->type << 12) ? entry->inode : InodeId();
 }
 
 // Of a directory in another copyset, only the parent is known.
 Result<Inode> Subtree::GetAncestor(InodeId dir) const {
-  if (!IsRemote(dir)) return Get(dir);
+  if (!IsRemote(dir)) return RetryIfUnknown(reader_, Get(dir));
   if (++reads_ > kMaxSubtreeReads) return Fail(Code::kTooBig, "too many directories in one request");
   ASSIGN_OR_RETURN(const InodeId parent, remote_->ParentOf(dir));
   return Inode{.id = dir, .mode = S_IFDIR, .parent = parent};

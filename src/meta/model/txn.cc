@@ -134,11 +134,25 @@ Result<Inode> Txn::GetDirectory(InodeId id) const {
   return inode;
 }
 
+namespace {
+
+// Follows only the ancestors in one partition. UsageTracker::Check knows the others.
+bool IsKnownToBeBelowRoot(const Reader& reader, InodeId dir, PartitionId partition) {
+  for (int depth = 0; dir != reader.fs().root; ++depth) {
+    if (!dir || dir == kRootInode || PartitionOf(dir) != partition || depth == kMaxAncestorWalk) return false;
+    dir = reader.Reader::GetInode(dir).value_or(Inode()).parent;
+  }
+  return true;
+}
+
+}  // namespace
+
 void Txn::PutInode(const Inode& inode) {
   // In the fork of a directory, no quota may cover the primary parent of an inherited hard link. Once such a
   // file grows, it is charged to the root.
   if (inode.anchor == kRootInode && inode.nlink > 0 && fs().root != kRootInode &&
-      inode.length > Reader::GetInode(inode.id).value_or(Inode()).length) {
+      inode.length > Reader::GetInode(inode.id).value_or(Inode()).length &&
+      !IsKnownToBeBelowRoot(*this, inode.parent, PartitionOf(inode.id))) {
     Inode charged = inode;
     charged.anchor = fs().root;
     return PutInode(charged);

@@ -115,8 +115,11 @@ class Sweeper {
 
   // Returns true for a snapshot of the whole file system that has outlived its entry because of a fork.
   bool IsUnlisted(SnapshotId id) const {
-    return std::ranges::count(catalog_.snapshot(), id.value, &proto::Snapshot::id) == 0 &&
-           (id != meta::kForkStart || !is_fork_);
+    // A purge that is about to remove the entry may have skipped the marker.
+    const auto lists = [&](const proto::Snapshot& s) {
+      return s.id() == id.value && s.state() != proto::Snapshot::DELETING;
+    };
+    return std::ranges::none_of(catalog_.snapshot(), lists) && (id != meta::kForkStart || !is_fork_);
   }
 
   // A snapshot with an id above the partition's highest one may still be captured there.

@@ -82,7 +82,14 @@ void CopysetProvisioner::Scan() {
     if (copysets_.insert(copyset.copyset_id()).second) CreateCopyset(copyset);
   }
   for (const Plans::Format& format : plans.formats) {
-    if (formats_.emplace(format.copyset.copyset_id(), format.fs.fs_id()).second) Format(format, 0);
+    const std::pair id(format.copyset.copyset_id(), format.fs.fs_id());
+    if (!formats_.insert(id).second) continue;
+    // The record may not be durable yet. If it were lost, nothing would ever drop what the copyset has
+    // created.
+    mutate_([](StateTxn&, OpContext&) { return Status(); }, alive_.Guard([this, format, id](const Status& s) {
+      const proto::FsInfo* fs = s.ok() ? state_.FindFs(id.second) : nullptr;
+      fs != nullptr && fs->state() != proto::FS_DELETING ? Format(format, 0) : (void)formats_.erase(id);
+    }));
   }
 }
 

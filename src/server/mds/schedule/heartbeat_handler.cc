@@ -223,14 +223,15 @@ void HeartbeatHandler::RunMaintenance() {
   PurgeNext();
 }
 
-// The delay covers a request to create the fork that was in flight when it was deleted.
+// The delay covers a heartbeat, or a request to create the fork, that was in flight when it was deleted.
 bool HeartbeatHandler::MayPurge(const proto::FsInfo& fs) {
   if (!fs.has_fork()) return true;
   const SteadyTime since = deleted_forks_.try_emplace(fs.fs_id(), loop_.clock().Steady()).first->second;
   bool dropped = true;
   state_.ForEach<proto::Partition>(PartitionPrefix(fs.fs_id()), [&](const proto::Partition& partition) {
     const proto::Copyset* copyset = state_.FindCopyset(partition.copyset_id());
-    const Duration delay = partition.formatted() ? Duration() : tracker_.options().unstable_after;
+    const Duration delay =
+        partition.formatted() ? std::chrono::seconds(3) : tracker_.options().unstable_after;
     dropped &= copyset == nullptr || copyset->fs_id() == fs.fs_id() ||
                tracker_.HasDropped(partition.copyset_id(), fs.fs_id(), since + delay);
   });
