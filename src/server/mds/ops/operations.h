@@ -145,7 +145,7 @@ Status CreateFork(StateTxn& txn, OpContext& context, const proto::CreateForkRequ
                   proto::CreateForkResponse* response);
 Status DeleteFork(StateTxn& txn, const OpContext& context, const proto::DeleteForkRequest& request,
                   bool administrator);
-// Deletes a new fork that a metaserver has rejected for good.
+// Deletes a new fork that a metaserver has rejected permanently.
 Status AbandonFork(StateTxn& txn, uint32_t fs, const Status& reason);
 // Deletes some forks that have expired, and revokes some tokens whose creators' tokens have been revoked.
 Status ExpireForks(StateTxn& txn, OpContext& context);
