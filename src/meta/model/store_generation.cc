@@ -43,7 +43,7 @@ Status SkipObjectIdsToEpoch(Txn& txn, uint64_t generation) {
 
 namespace {
 
-// The id range of a fork has no room for epochs, so its counter skips a distance that depends on the epoch.
+// The id range of a fork is too small for epochs, so its counter skips a distance that depends on the epoch.
 Status SkipObjectIdsOfForks(Txn& txn, FsId base, uint64_t generation) {
   constexpr uint64_t kMinGap = uint64_t{1} << 36;
   std::vector<FsId> forks;
