@@ -723,10 +723,8 @@ TEST_F(WritebackTest, LostObjectIsReportedOnce) {
 TEST_F(WritebackTest, UnreadableObjectIsEventuallyQuarantined) {
   options_.min_backoff = std::chrono::microseconds(10);
   Open();
-  SetOutage(true);
+  disk_.FailNth(SimDisk::Op::kRead, 1, Code::kIo, 1'000'000);  // The upload can start at once.
   Put(1, "one");
-  disk_.FailNth(SimDisk::Op::kRead, 1, Code::kIo, 1'000'000);
-  SetOutage(false);
   ASSERT_TRUE(store_->Drain({}).ok());
   EXPECT_TRUE(disk_.Files().contains("/cache/uuid/damaged/" + Name(1).ToString()));
 }
