@@ -32,7 +32,10 @@ struct Inode {
   InodeId parent;
   // For an inode without a name: the directory in which it was deleted or, as with O_TMPFILE, created.
   InodeId former_parent;
-  InodeId anchor;  // Likewise: the directory of the subtree token that did so, if any (meta/model/subtree.h).
+  // Likewise: the directory of the subtree token that did so, if any (meta/model/subtree.h). An inode with a
+  // name has one only if it is an inherited hard link in the fork of a directory. It is then the fork's root
+  // if the file is charged there instead of to `parent`, and otherwise kRootInode. See Txn::PutInode.
+  InodeId anchor;
   std::string symlink;       // The target of a symbolic link.
   uint64_t version = 0;      // Incremented whenever the file data or the directory's entries change.
   uint32_t flags = 0;        // A mask of InodeFlag.

@@ -166,16 +166,20 @@ void PrintChanges(const std::vector<fs::ControlFields>& rows, bool json) {
           row.contains("old_path") ? PathIn(row, "old_path") + " -> " : "", PathIn(row));
 }
 
-Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
-  fs::ControlRequest request{
-      "snapshot_diff",
-      {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}, {"present", args.other.empty()}}};
+Status ShowDiff(Connections& connections, const SnapshotArgs& args, fs::ControlFields states) {
+  fs::ControlRequest request{"snapshot_diff", std::move(states)};
   ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
   RETURN_IF_ERROR(AddDirectory(target, &request));
   std::vector<fs::ControlFields> rows;
   RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
   PrintChanges(rows, args.json);
   return {};
+}
+
+Status RunSnapshotDiff(Connections& connections, const SnapshotArgs& args) {
+  return ShowDiff(
+      connections, args,
+      {{"old", Base64Encode(args.name)}, {"new", Base64Encode(args.other)}, {"present", args.other.empty()}});
 }
 
 Status RunForkCreate(Connections& connections, const SnapshotArgs& args) {
@@ -198,13 +202,7 @@ Status RunForkCreate(Connections& connections, const SnapshotArgs& args) {
 }
 
 Status RunForkDiff(Connections& connections, const SnapshotArgs& args) {
-  fs::ControlRequest request{"snapshot_diff", {{"origin", true}, {"present", true}}};
-  ASSIGN_OR_RETURN(const FilePath target, connections.Open(args.path, Connections::kWrite));
-  RETURN_IF_ERROR(AddDirectory(target, &request));
-  std::vector<fs::ControlFields> rows;
-  RETURN_IF_ERROR(StatusOnly(CallWithProgress(target, request, "comparing", &rows)));
-  PrintChanges(rows, args.json);
-  return {};
+  return ShowDiff(connections, args, {{"origin", true}, {"present", true}});
 }
 
 Status RunForkList(admin::Cluster& cluster, const MdsArgs& args) {

@@ -133,6 +133,7 @@ proto::FsToken FirstTokenOf(const proto::FsInfo& fs, const proto::FsToken& creat
   proto::FsToken token;
   token.set_fs_id(fs.fs_id());
   token.set_expires_s(creator.expires_s());
+  // A restore finds its temporary token by this comment (admin::kRestoreTokenComment), and revokes it.
   token.set_comment(fs.has_restoring() ? "created by a restore" : "created with the fork");
   token.set_confined(!fs.has_restoring() &&
                      (!IsUnrestricted(&creator) || fs.root_inode_id() != kRootInode.value));
