@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(curvefs VERSION 0.1.0 LANGUAGES CXX)
+project(curvefs VERSION 0.2.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
@@ -12,7 +12,7 @@ option(CURVEFS_INJECTED_BUGS "Compile the deliberate bugs that mutation tests tu
 option(CURVEFS_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(CURVEFS_UNITY "Compile each target as one translation unit" ON)
 
-# The build type Quick, of the preset `quick`, is unoptimized and needs clang. See ADR 0041.
+# The build type Quick, of the preset `quick`, is unoptimized and needs clang. See docs/architecture.md.
 string(COMPARE EQUAL "${CMAKE_BUILD_TYPE}" Quick CURVEFS_QUICK)
 
 find_program(CCACHE ccache)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prepares the build of the Raft engine (src/server/raft/shim), which is written in Go. See ADR 0005.
+# Prepares the build of the Raft engine (src/server/raft/shim), which is written in Go. See docs/design/metadata.md.
 #
 #   scripts/setup_go.sh [MODULE [PACKAGES]]
 #

@@ -1,4 +1,4 @@
-// Command curvefs-csi is the CSI driver of CurveFS. See docs/kubernetes.md and ADR 0056.
+// Command curvefs-csi is the CSI driver of CurveFS. See docs/kubernetes.md and docs/design/cluster.md.
 package main
 
 import (

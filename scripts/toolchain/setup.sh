@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the pinned toolchain and static libraries of the portable build in build/toolchain. See ADR 0065.
+# Installs the pinned toolchain and static libraries of the portable build in build/toolchain. See docs/architecture.md.
 #
 #   scripts/toolchain/setup.sh x86_64|aarch64
 #

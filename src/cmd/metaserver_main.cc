@@ -1,5 +1,5 @@
 // The program curvefs-metaserver, which `curvefs metaserver` runs. It is the only one that contains the Go
-// runtime, which must not fork. See ADR 0005.
+// runtime, which must not fork. See docs/design/metadata.md.
 #include <unistd.h>
 
 #include <algorithm>

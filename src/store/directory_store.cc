@@ -50,7 +50,7 @@ bool ParseDir(std::string_view text, uint64_t* dir) {
 // Writes a large object with direct I/O, so that the following sync has little to do. The data is first
 // copied to one contiguous buffer, because a direct write of huge pages is about twice as fast as one of
 // scattered 4 KiB pages. The write is padded to the direct I/O unit, and the padding is then truncated. See
-// ADR 0008.
+// docs/design/data.md.
 Status WriteLarge(File& file, const BufferList& data, size_t size, const std::string& trailer) {
   constexpr size_t kUnit = File::kDirectUnit;
   constexpr size_t kCapacity =

@@ -1,5 +1,5 @@
 // Presents the blocks of foreign objects as objects of the data store, so that the caches hold them like any
-// others. See ADR 0068.
+// others. See docs/design/data.md.
 #pragma once
 
 #include <functional>

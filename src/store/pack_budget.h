@@ -1,4 +1,5 @@
-// When a cache should fetch a whole pack although only one of its files was requested. See ADR 0069.
+// When a cache should fetch a whole pack although only one of its files was requested. See
+// docs/design/data.md.
 #pragma once
 
 #include <algorithm>

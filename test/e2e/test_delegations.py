@@ -1,4 +1,4 @@
-"""The contract of delegations (ADR 0042): speed, coherence, and what survives the failure of a mount or a server."""
+"""The contract of delegations: speed, coherence, and what survives the failure of a mount or a server."""
 import contextlib
 import errno
 import os

@@ -1,4 +1,4 @@
-"""What a mount gives up while it is idle, and what it must retain. See ADR 0074."""
+"""What a mount gives up while it is idle, and what it must retain. See docs/design/client.md."""
 import fcntl
 import os
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,4 @@
-"""Mounts that survive a crash or an upgrade of their process (ADR 0053)."""
+"""Mounts that survive a crash or an upgrade of their process (docs/design/client.md)."""
 import contextlib
 import errno
 import fcntl

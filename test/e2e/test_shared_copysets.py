@@ -1,4 +1,4 @@
-"""Small file systems that share a copyset (ADR 0051)."""
+"""Small file systems that share a copyset (docs/design/metadata.md)."""
 import errno
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""Several mounts that write into one directory or file, or that hand a tree to each other (ADR 0070)."""
+"""Several mounts that write into one directory or file, or that hand a tree to each other."""
 import hashlib
 import os
 import shutil

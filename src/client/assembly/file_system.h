@@ -67,7 +67,7 @@ struct FileSystemOptions {
     std::string client_id;      // The first word of `session_owner`, or empty. See meta/proto/client_id.h.
     std::string version;        // The program version, for operators.
     Duration timeout{};         // How long a request is retried without a reply. 0 means no limit.
-    // Use delegations (ADR 0042). Without them, every mutation is durable when it returns.
+    // Use delegations (docs/design/coherence.md). Without them, every mutation is durable when it returns.
     bool delegations = true;
     uint64_t metadata_cache_bytes = 256 << 20;  // The limit for cached metadata and queued operations.
     Duration idle_session_period = std::chrono::seconds(10);  // See RouterOptions::idle_period.
@@ -77,7 +77,7 @@ struct FileSystemOptions {
 
   using SnapshotPart = std::tuple<SnapshotId, PartitionId, InodeId>;  // See client::SnapshotMeta::Part.
 
-  // Describes the previous process of a mount that this one continues (ADR 0053).
+  // Describes the previous process of a mount that this one continues (docs/design/client.md).
   struct Restart {
     bool crashed = false;  // Acknowledged mutations may have been lost.
     InodeId live_root;     // Its FileSystem::live_root(). Replaces `subdir`, which may have been renamed.

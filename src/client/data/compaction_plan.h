@@ -1,4 +1,4 @@
-// Decides which records of a chunk are worth rewriting. Does no I/O. See ADR 0029.
+// Decides which records of a chunk are worth rewriting. Does no I/O. See docs/design/data.md.
 #pragma once
 
 #include <cstdint>

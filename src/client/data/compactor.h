@@ -1,6 +1,6 @@
 // Compactor rewrites chunks so that fewer records and larger objects hold them, and moves staged data from
 // the metadata to objects. It decides when to compact and does the I/O; compaction_plan.h decides what to
-// rewrite. Its thread also runs the Repacker and the deferred deletions. See ADR 0029.
+// rewrite. Its thread also runs the Repacker and the deferred deletions. See docs/design/data.md.
 #pragma once
 
 #include <cstdint>

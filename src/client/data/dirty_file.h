@@ -32,9 +32,10 @@ struct Uncommitted {
   uint64_t end = 0;                  // The end of the last byte that is dirty or being flushed, or 0.
   uint64_t bytes = 0;                // The number of those bytes. Bytes that are both count twice.
   std::optional<Timestamp> written;  // The time of the last write that had one.
-  std::optional<meta::SetAttrOp> attributes;  // They are applied after `written`. See ADR 0021.
-  uint64_t discards = 0;                      // The number of calls to DirtyFile::Discard.
-  uint64_t visible_end = 0;                   // Like `end`, but limited by DirtyFile::HideFrom.
+  std::optional<meta::SetAttrOp>
+      attributes;            // They are applied after `written`. See docs/design/coherence.md.
+  uint64_t discards = 0;     // The number of calls to DirtyFile::Discard.
+  uint64_t visible_end = 0;  // Like `end`, but limited by DirtyFile::HideFrom.
 };
 
 // Each version of the file in (from, to] resulted from a commit of this buffer.

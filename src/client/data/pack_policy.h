@@ -1,5 +1,5 @@
-// PackPolicy decides whether the read of a small file fetches its whole pack from a distant store. See ADR
-// 0069.
+// PackPolicy decides whether the read of a small file fetches its whole pack from a distant store. See
+// docs/design/data.md.
 #pragma once
 
 #include <deque>

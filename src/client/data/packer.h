@@ -1,5 +1,5 @@
 // Packer flushes many small files together. They share one object, called a pack, and one metadata mutation,
-// so ten thousand small files cost only a few requests. See ADR 0007.
+// so ten thousand small files cost only a few requests. See docs/design/data.md.
 #pragma once
 
 #include <vector>

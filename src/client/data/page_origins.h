@@ -3,7 +3,7 @@
 // The kernel writes a mapped page back whole, so it would overwrite the bytes that another mount has changed
 // in the same page. A flush therefore commits such a page only if the file has not changed, or else merges
 // three versions: the page's *origin*, our page, and the committed page. This is the multiple-writer protocol
-// of distributed shared memory (Keleher et al., "TreadMarks", USENIX 1994). See ADR 0027.
+// of distributed shared memory (Keleher et al., "TreadMarks", USENIX 1994). See docs/design/coherence.md.
 //
 // The origins of the first pages are copies. For the others, only a hash is kept. It shows whether the
 // committed page has changed, and confirms a guess of the origin, which is right for pages that were zero and

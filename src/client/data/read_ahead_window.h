@@ -1,5 +1,5 @@
 // ReadAheadWindow sizes the read-ahead of sequential readers by the bandwidth-delay product of the store.
-// See ADR 0028.
+// See docs/design/data.md.
 //
 // The delay is the store's shortest reply time, which queueing does not inflate. The bandwidth is estimated
 // from completed prefetches. A distant store therefore gets a large window, but a slow link does not.

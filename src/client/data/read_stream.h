@@ -1,4 +1,5 @@
-// ReadStream detects the access pattern of one file's readers and decides what to read ahead. See ADR 0028.
+// ReadStream detects the access pattern of one file's readers and decides what to read ahead. See
+// docs/design/data.md.
 //
 // Consecutive reads form a "run". Readers at different offsets have separate runs. A run is expected to be as
 // long as the previous one. Read-ahead starts only when it exceeds that length, and the window grows with the

@@ -4,7 +4,7 @@
 // returns first. Until RELEASE has been served, such a lock is still registered although no process holds
 // it. The only advance notice is FLUSH, which the kernel sends for every descriptor, not only for the last
 // one. A handle therefore counts as closing for a limited time after each FLUSH, and while its RELEASE is
-// being served. See ADR 0033.
+// being served. See docs/design/coherence.md.
 //
 // Thread-safe.
 #pragma once

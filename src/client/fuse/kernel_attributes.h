@@ -1,5 +1,5 @@
 // KernelAttributes tracks which attributes of a shared file system the kernel has
-// cached, and until when (see ADR 0019).
+// cached, and until when (see docs/design/coherence.md).
 //
 // A reply lets the kernel cache attributes for as long as the mount's read lease lasts. If the lease is
 // recalled earlier, the attributes are invalidated before the change becomes visible anywhere. The kernel

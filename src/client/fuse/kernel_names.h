@@ -1,4 +1,5 @@
-// KernelNames tracks which names of a shared file system the kernel has cached, and until when (ADR 0023).
+// KernelNames tracks which names of a shared file system the kernel has cached, and until when
+// (docs/design/coherence.md).
 //
 // A reply lets the kernel cache a name for as long as the mount's lease on it lasts. Before another mount
 // changes the name, the lease is recalled, and the dentry is invalidated before the recall is acknowledged.

@@ -1,4 +1,4 @@
-// ReaderPool decides which workers read requests from the kernel (see ADR 0002).
+// ReaderPool decides which workers read requests from the kernel (see docs/design/client.md).
 //
 // Waking a thread costs more than most operations, and the kernel wakes one per request if several sleep in
 // read(2). So the pool keeps as few readers as possible, initially one, and a reader polls briefly before it

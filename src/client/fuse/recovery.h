@@ -1,6 +1,7 @@
-// Recovery lets one process continue the FUSE connection of another, after an upgrade or a crash (ADR 0053).
-// The Vfs restores its handles and decides what was lost. This class deals only with the kernel: it repairs
-// the kernel's caches, and keeps a request that the kernel repeats from taking effect twice. Thread-safe.
+// Recovery lets one process continue the FUSE connection of another, after an upgrade or a crash
+// (docs/design/client.md). The Vfs restores its handles and decides what was lost. This class deals only with
+// the kernel: it repairs the kernel's caches, and keeps a request that the kernel repeats from taking effect
+// twice. Thread-safe.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

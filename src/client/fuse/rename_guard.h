@@ -1,4 +1,4 @@
-// RenameGuard keeps the kernel from completing rename(2) without a request (ADR 0023).
+// RenameGuard keeps the kernel from completing rename(2) without a request (docs/design/coherence.md).
 //
 // The kernel locks both directories, looks up the source and then the target, and returns success at once if
 // both are the same inode (vfs_rename in fs/namei.c). That also happens if another mount moves the file to

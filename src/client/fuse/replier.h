@@ -69,7 +69,7 @@ class Replier {
 
   // Before it sets an ACL or links a symbolic link, the kernel itself requires that the real user owns the
   // inode. With all squashing, the inodes of the anonymous user are therefore *lent* to the caller: replies
-  // that stat(2) does not see name the caller as the owner, and are not cached. See ADR 0054.
+  // that stat(2) does not see name the caller as the owner, and are not cached. See docs/design/client.md.
   bool IsLentToCaller(const Exchange& x, const meta::Inode& inode) const;
   void LendToCaller(const Exchange& x, meta::Inode* inode, CacheTimes* times) const;
 

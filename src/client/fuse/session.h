@@ -43,8 +43,9 @@ class Session {
   // Mounts the file system and completes the INIT handshake. The mount is then visible, but operations on it
   // block until Run() is called. `vfs` must outlive the session.
   static Result<std::unique_ptr<Session>> Mount(vfs::Vfs& vfs, SessionOptions options);
-  // Continues a connection that another process has served with the same options and RecoveryTable (ADR
-  // 0053). Takes ownership of the descriptors. `waiters` are the result of LockWaiters() in that process.
+  // Continues a connection that another process has served with the same options and RecoveryTable
+  // (docs/design/client.md). Takes ownership of the descriptors. `waiters` are the result of LockWaiters() in
+  // that process.
   static std::unique_ptr<Session> Resume(vfs::Vfs& vfs, SessionOptions options, const Connection& connection,
                                          bool crashed, std::span<const LockQueue::Waiter> waiters);
   // For tests: uses a message-oriented socket instead of /dev/fuse. Takes ownership of `fd`.
@@ -64,9 +65,9 @@ class Session {
   // If a helper has mounted (passed_device.h), neither mode unmounts, and kWait acts like Disconnect().
   Status Stop(StopMode mode);
   // Makes Run() return once the kernel has written back its pages, but does not unmount, so that all later
-  // operations fail (ADR 0066). For up to `grace_period`, the session first continues while files are open or
-  // `in_use` returns true. Thread-safe, and returns immediately. A later call only replaces the period.
-  // Run() must be called, before or afterwards.
+  // operations fail (docs/design/client.md). For up to `grace_period`, the session first continues while
+  // files are open or `in_use` returns true. Thread-safe, and returns immediately. A later call only replaces
+  // the period. Run() must be called, before or afterwards.
   void Disconnect(Duration grace_period = {}, std::function<bool()> in_use = [] { return false; });
 
   // Stops reading requests, and waits until all but the queued lock requests have a reply. Then makes all

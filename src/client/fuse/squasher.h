@@ -1,4 +1,4 @@
-// Applies root or all squashing to the requests of the kernel (ADR 0054).
+// Applies root or all squashing to the requests of the kernel (docs/design/client.md).
 //
 // The kernel checks permissions for the real user, and lets root pass. The mount must therefore check them
 // again for the anonymous user. As on a local file system, a handle needs no check once it is open.

@@ -1,7 +1,7 @@
 // The state that all operations of one library client share.
 //
 // This directory does for libcurvefs what the kernel does for a mount: it resolves paths, checks permissions,
-// and manages descriptors and offsets. Everything else is left to the Vfs. See ADR 0057.
+// and manages descriptors and offsets. Everything else is left to the Vfs. See docs/design/client.md.
 #pragma once
 
 #include <array>

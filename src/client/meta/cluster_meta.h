@@ -4,8 +4,8 @@
 // It sends each operation to the copyset that holds its inode or parent directory (PartitionRouter). An
 // operation that needs records from several copysets runs as a transaction (TransactionClient).
 // DirectoryPlacer chooses the partition of a new directory; every other inode is created in its parent's
-// partition. A mutation under a delegation (ADR 0042) is durable after Sync(), and any other when it is
-// acknowledged.
+// partition. A mutation under a delegation (docs/design/coherence.md) is durable after Sync(), and any other
+// when it is acknowledged.
 //
 // Thread-safe, except where a function says otherwise.
 #pragma once

@@ -1,4 +1,5 @@
-// DirectoryPlacer chooses the partition of each directory that one mount creates. See ADR 0047.
+// DirectoryPlacer chooses the partition of each directory that one mount creates. See
+// docs/design/metadata.md.
 //
 // A directory stays in its parent's partition, unless it probably starts an independent tree or that
 // partition is crowded or full. Leaving costs a transaction, so a budget limits how often it happens.

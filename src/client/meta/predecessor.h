@@ -1,5 +1,5 @@
 // What a client takes over from the previous process of the same mount, after a crash or an upgrade. See
-// ADR 0053.
+// docs/design/client.md.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Tracks the process on whose behalf a thread works (see ADR 0034).
+// Tracks the process on whose behalf a thread works (see docs/design/client.md).
 //
 // A killed process cannot exit before its file system request has returned, so code that waits checks whether
 // the caller still needs the result. Waits for metaservers use CallerWasKilled. Other waits use

@@ -1,6 +1,6 @@
 // TransactionClient runs cross-partition transactions on the copysets of a cluster, with the two-phase commit
-// of meta/model/transaction_runner.h (see ADR 0011). If the token does not allow that, it leaves them
-// to a metaserver (ADR 0061). Thread-safe.
+// of meta/model/transaction_runner.h (see docs/design/metadata.md). If the token does not allow that, it
+// leaves them to a metaserver (docs/design/cluster.md). Thread-safe.
 #pragma once
 
 #include <atomic>

@@ -141,7 +141,8 @@ fuse::SessionOptions ToSessionOptions(const MountRequest& r) {
   if (o.workers == 0)
     o.workers =
         fuse::kMaxBackground + std::clamp(2 * static_cast<int>(std::thread::hardware_concurrency()), 8, 32);
-  o.cache_directories = r.config.trash == Duration();  // The trash must see each listing (ADR 0060).
+  o.cache_directories =
+      r.config.trash == Duration();  // The trash must see each listing (docs/design/metadata.md).
   o.flush_on_close = r.config.sync_close || o.shared;
   return o;
 }

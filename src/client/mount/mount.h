@@ -16,8 +16,8 @@ using setup::MountRequest;
 // mount process, and returns as soon as the mount serves requests. Call it before any thread is started.
 Status Mount(const MountRequest& request);
 
-// Continues a mount in a process that its supervisor has started (ADR 0053), until it is unmounted. Returns
-// nullopt at once in any other process. Call it before any thread is started.
+// Continues a mount in a process that its supervisor has started (docs/design/client.md), until it is
+// unmounted. Returns nullopt at once in any other process. Call it before any thread is started.
 std::optional<Status> ContinueMount();
 
 }  // namespace curvefs::mount

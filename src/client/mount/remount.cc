@@ -126,7 +126,7 @@ Status CheckNotHeldByMountCommand(const fs::MountEntry& mount) {
 }
 
 // A process that started read-only has not recovered its journal or claimed its store for writing, so it has
-// to reopen the file system. See ADR 0035.
+// to reopen the file system. See docs/design/client.md.
 Status ReopenWritable(const fs::MountEntry& mount) {
   const auto process = MountProcess::Find(mount);
   if (!process) return {Code::kNotFound, "its process is not visible from this namespace"};

@@ -1,4 +1,5 @@
-// The state that outlives a mount process, so that the next one can continue the mount. See ADR 0053.
+// The state that outlives a mount process, so that the next one can continue the mount. See
+// docs/design/client.md.
 #pragma once
 
 #include <cstdint>

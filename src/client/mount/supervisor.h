@@ -1,5 +1,5 @@
 // The supervisor of a mount: a small process that keeps the FUSE connection open, and replaces the mount
-// process after a crash or for an upgrade. See ADR 0053.
+// process after a crash or for an upgrade. See docs/design/client.md.
 //
 // It forwards signals to the mount process and exits with its status. If the supervisor is killed, so is the
 // mount process.

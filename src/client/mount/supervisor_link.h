@@ -1,4 +1,4 @@
-// The socket between the supervisor of a mount and its current mount process. See ADR 0053.
+// The socket between the supervisor of a mount and its current mount process. See docs/design/client.md.
 #pragma once
 
 #include <optional>

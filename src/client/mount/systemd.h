@@ -1,5 +1,5 @@
 // The part of a mount process in a shutdown by systemd. deploy/systemd/curvefs-shutdown.service has the other
-// part, and ADR 0066 explains both.
+// part, and docs/design/client.md explains both.
 #pragma once
 
 #include <sys/types.h>

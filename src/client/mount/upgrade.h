@@ -1,4 +1,5 @@
-// Implements `curvefs mount --upgrade`: replaces the process of a mount while it is in use. See ADR 0053.
+// Implements `curvefs mount --upgrade`: replaces the process of a mount while it is in use. See
+// docs/design/client.md.
 #pragma once
 
 #include <string>

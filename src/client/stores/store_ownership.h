@@ -1,5 +1,5 @@
 // Decides whether this copy of a file system's metadata may write to and delete from the data store
-// (ADR 0038).
+// (docs/design/data.md).
 //
 // The metadata owns the store unless one of the following holds:
 //   - The store's marker records a higher generation than the metadata (meta/model/store_generation.h).

@@ -1,4 +1,4 @@
-// Appender implements O_APPEND on a file system that several mounts share (see ADR 0030).
+// Appender implements O_APPEND on a file system that several mounts share (see docs/design/coherence.md).
 //
 // It finds the end of the file and writes there while it holds a cluster-wide append lock. A burst of appends
 // can be gathered: the Appender holds the lock for a short window, buffers the appends, and stores them with

@@ -1,5 +1,5 @@
 // DeletionTracker describes each deletion for the trash, so that a restore can tell one recursive removal
-// from the deletions before it (ADR 0060).
+// from the deletions before it (docs/design/metadata.md).
 //
 // One "process" here can stand for many callers: threads, or all callers of a user that have no process id in
 // the mount's namespace. The open directory handles therefore decide whether a removal is still in progress.

@@ -31,7 +31,8 @@ class ExtentEditor {
   // Call before any change of file data other than a write. Reports a loss like Node::BeginWrite.
   Status BeginDataChange(Node& node, HandleId handle);
   // The kernel sends a truncation before the dirty pages of the file. If it extends the file, the length is
-  // therefore committed after those pages (ADR 0072). Returns nullopt if the truncation does not qualify.
+  // therefore committed after those pages (docs/design/coherence.md). Returns nullopt if the truncation does
+  // not qualify.
   Result<std::optional<meta::Inode>> DeferLength(Node& node, meta::SetAttrOp request);
   // Call before anything else extends the file over a hole that ends at `hole_end`. The kernel may have dirty
   // pages in that hole, so this collects them.

@@ -1,4 +1,5 @@
-// ImportClaims keeps an import from replacing a file that a program is about to write. See ADR 0068.
+// ImportClaims keeps an import from replacing a file that a program is about to write. See
+// docs/design/data.md.
 //
 // An import cannot see the dirty data of other processes, so a writer *claims* the file by raising its data
 // version. If the import was faster, kStale makes the kernel look up the name again. The kernel does that

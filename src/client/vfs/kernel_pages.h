@@ -1,5 +1,5 @@
 // KernelPages records which version of one file's data is in the kernel's page cache, on a file system that
-// other mounts can modify (see ADR 0027).
+// other mounts can modify (see docs/design/coherence.md).
 //
 // The kernel drops a file's pages on open, unless the reply says to keep them, and on an explicit
 // invalidation. Every page that it caches afterwards was read at that moment's version or a later one. So

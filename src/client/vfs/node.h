@@ -1,6 +1,6 @@
 // Node owns everything that the mount knows about one inode in use: its handles, its write buffer, its append
 // and read state, what the kernel caches of it, which changes are not durable yet, and what it has lost. See
-// ADR 0059. NodeTable (node_table.h) owns the nodes.
+// docs/design/client.md. NodeTable (node_table.h) owns the nodes.
 //
 // Whether changes are durable:
 //

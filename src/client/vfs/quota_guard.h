@@ -1,5 +1,5 @@
 // QuotaGuard applies byte quotas to writes before they are acknowledged, so that a quota never has to discard
-// one. See ADR 0059. Thread-safe.
+// one. See docs/design/client.md. Thread-safe.
 //
 // On a shared file system, a write is buffered only while the quota is far away. Closer to it, the write is
 // stored before it returns, and the metaserver decides. Buffered writes may exceed a quota by a bounded

@@ -1,5 +1,6 @@
 // RecoveryTable holds the nodes, handles and cached directory names that outlast the mount process, so that
-// the next process can continue the mount (ADR 0053). Node and fuse::DirectoryAliases interpret the records.
+// the next process can continue the mount (docs/design/client.md). Node and fuse::DirectoryAliases interpret
+// the records.
 //
 // It lives in shared memory, and is consistent after every single store, because the process can be killed at
 // any instruction. Only one process uses it at a time. Thread-safe, but each slot has only one writer.

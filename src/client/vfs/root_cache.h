@@ -1,4 +1,5 @@
-// RootCache lets a process open the virtual files while the metaservers are unreachable (see ADR 0034).
+// RootCache lets a process open the virtual files while the metaservers are unreachable (see
+// docs/design/client.md).
 //
 // Before the kernel looks up a name in the root directory, it checks the root's mode and access ACL. This
 // class reads those with a time limit and falls back to the values that it saw last.

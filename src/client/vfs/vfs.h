@@ -192,7 +192,8 @@ struct StalePages {
   uint64_t writes = 0;
 };
 
-// Decides what the kernel may cache of a Vfs, and reports when that becomes stale. See ADRs 0019 and 0027.
+// Decides what the kernel may cache of a Vfs, and reports when that becomes stale. See
+// docs/design/coherence.md.
 class KernelCache {
  public:
   virtual ~KernelCache() = default;
@@ -444,7 +445,7 @@ class Vfs {
   // With kUnknownHandle, it is reported to every call for a minute.
   virtual Status FsyncDir(InodeId inode, HandleId handle) = 0;
 
-  // ---- Restarting the mount process (see ADR 0053)
+  // ---- Restarting the mount process (see docs/design/client.md)
 
   // Recreates the nodes and handles in VfsOptions::recovery, and records what the previous process has lost.
   // Call it before anything is opened. It first calls `visit` for each inode that was open or unsynced, with

@@ -2,7 +2,7 @@
 //
 // Since Linux 6.17, the kernel clears a page beyond its cached file length whenever it writes the page back.
 // If the file has already grown, the page then has zeros in place of data, and its next writeback would store
-// them. The mount learns of this in two ways (see ADR 0027):
+// them. The mount learns of this in two ways (see docs/design/coherence.md):
 //
 // - During an *extension*, it raises the kernel's length and then drops the pages. No call reports the
 //   new bytes before that has ended, so zeros among them are taken for the kernel's.

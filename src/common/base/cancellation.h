@@ -1,4 +1,4 @@
-// Cancellation of blocking calls. See ADR 0034.
+// Cancellation of blocking calls. See docs/design/client.md.
 //
 // A thread that serves a request installs a CancellationScope. Code that may wait for the network, or for
 // another thread that does, waits with the functions below and returns an error once the request is

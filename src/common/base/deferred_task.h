@@ -3,8 +3,8 @@
 //
 // A task owns no thread. All tasks of a process share one pool, which starts a thread whenever a task is due
 // and none is idle, so a task may block without delaying the others. Idle threads exit after a few seconds,
-// and all threads have exited when the last task has been destroyed. They block asynchronous signals. See ADR
-// 0074.
+// and all threads have exited when the last task has been destroyed. They block asynchronous signals. See
+// docs/design/client.md.
 #pragma once
 
 #include <atomic>

@@ -42,7 +42,7 @@ Status Error(std::string_view what, const std::string& path) {
 }
 
 // Returns `mode` as a umask of 077 would restrict it, because a library cannot set the umask of its process.
-// A default ACL overrides the umask; a shared data directory relies on that (ADR 0035).
+// A default ACL overrides the umask; a shared data directory relies on that (docs/design/client.md).
 mode_t PrivateMode(const std::string& path, mode_t mode) {
   return ::getxattr(ParentDirectory(path).c_str(), "system.posix_acl_default", nullptr, 0) > 0 ? mode
                                                                                                : mode & 0700;

@@ -1,4 +1,4 @@
-// A foreign object is an object in a bucket that CurveFS reads but does not own. See ADR 0068.
+// A foreign object is an object in a bucket that CurveFS reads but does not own. See docs/design/data.md.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Keeps process-wide state usable in the child of fork(2). See ADR 0057.
+// Keeps process-wide state usable in the child of fork(2). See docs/design/client.md.
 //
 // A child has only the thread that called fork, so a lock that another thread held at that moment is never
 // released. Code of the client that takes a process-wide lock, whether its own or one inside OpenSSL or

@@ -1,4 +1,4 @@
-// The object ids of forks (ADR 0075).
+// The object ids of forks (docs/design/snapshots.md).
 //
 // A family of forks shares one data store. Each member creates, lists and deletes only the objects whose ids
 // carry its *fork number*, which is 0 for the file system that is not a fork.

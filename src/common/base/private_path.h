@@ -3,7 +3,7 @@
 // A path is trusted if no other user can change what it resolves to. Every directory and symbolic link on the
 // way must belong to the effective user or to root, and no directory may be writable by other users unless it
 // is sticky, like /tmp. A trusted path stays trusted, so callers check once and then use ordinary path names.
-// See ADR 0035.
+// See docs/design/client.md.
 //
 // All functions block on file system I/O. They are thread-safe unless noted.
 #pragma once

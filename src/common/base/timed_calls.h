@@ -1,4 +1,4 @@
-// TimedCalls puts a time limit on the calls to one disk. See ADR 0034.
+// TimedCalls puts a time limit on the calls to one disk. See docs/design/client.md.
 //
 // A system call on a hung disk cannot be interrupted. Each call therefore runs on a helper thread, and its
 // caller *abandons* it after the limit. No call starts while an abandoned one is still running, so a late

@@ -1,4 +1,4 @@
-// Byte ranges of a block volume, and the location of an object on one. See ADR 0043.
+// Byte ranges of a block volume, and the location of an object on one. See docs/design/data.md.
 #pragma once
 
 #include <cstddef>

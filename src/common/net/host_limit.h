@@ -1,5 +1,5 @@
 // HostLimit: limits how much of a server resource, such as connections or buffer memory, one remote host can
-// hold across all of its connections, so that it cannot starve other hosts. See ADR 0031.
+// hold across all of its connections, so that it cannot starve other hosts. See docs/design/cluster.md.
 //
 // Thread-safe. Copies of a HostLimit share their state.
 #pragma once

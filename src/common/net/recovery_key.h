@@ -1,4 +1,5 @@
-// Recovery keys: secrets that protect the backups of a file system that requires tokens. See ADR 0062.
+// Recovery keys: secrets that protect the backups of a file system that requires tokens. See
+// docs/design/snapshots.md.
 #pragma once
 
 #include <cstdint>

@@ -12,8 +12,8 @@
 // (meta/model/owner_subject.h).
 //
 // If the file system spans several copysets, the tree counts only this copyset's inodes. A subject that
-// belongs to another copyset appears as a *proxy*, whose parent and quota UsageSubscriber supplies. See ADR
-// 0046.
+// belongs to another copyset appears as a *proxy*, whose parent and quota UsageSubscriber supplies. See
+// docs/design/metadata.md.
 //
 // Not thread-safe.
 #pragma once

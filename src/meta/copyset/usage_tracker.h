@@ -1,10 +1,10 @@
 // UsageTracker maintains the directory usage of one file system and enforces its quotas. The standalone
 // copyset and the replicated copyset both use it.
 //
-// Usage is not persisted (see ADR 0006). After Start, the owner calls CountSlice until counting() is false.
-// Mutations may continue in between, provided that the owner passes each one to Apply. Quotas are enforced
-// only after the count is complete. A recount builds a second UsageTree in the same way, to verify or repair
-// the first.
+// Usage is not persisted (see docs/design/metadata.md). After Start, the owner calls CountSlice until
+// counting() is false. Mutations may continue in between, provided that the owner passes each one to Apply.
+// Quotas are enforced only after the count is complete. A recount builds a second UsageTree in the same way,
+// to verify or repair the first.
 //
 // Not thread-safe. Every `state` argument must contain exactly the mutations that were passed to Apply.
 #pragma once

@@ -1,4 +1,5 @@
-// The replicated records of delegations (ADR 0042), and the rule that decides what a delegation covers.
+// The replicated records of delegations (docs/design/coherence.md), and the rule that decides what a
+// delegation covers.
 //
 // A delegation gives one session exclusive use of a directory or a file. It covers:
 //  - all records of that inode, including the entries of a directory;

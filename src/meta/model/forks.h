@@ -1,4 +1,4 @@
-// The records of forks. See ADR 0075.
+// The records of forks. See docs/design/snapshots.md.
 //
 // A fork is a file system whose records lie over a snapshot of another one, its *base*. It has the partitions
 // of the base, in the same copysets. A *hold* in each partition keeps the snapshot from being deleted.

@@ -1,4 +1,4 @@
-// Object grants: the object ids that a subtree token may commit. See ADR 0039.
+// Object grants: the object ids that a subtree token may commit. See docs/design/cluster.md.
 //
 // A grant is a range of ids that was issued to a principal, that is, to the holders of one token. Committing
 // an object removes its id from the grant, so an id is committed at most once. A principal therefore cannot

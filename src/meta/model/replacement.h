@@ -1,5 +1,5 @@
 // Plans how the output of a compaction replaces its input in a chunk that may have been modified since the
-// input was read. See ADR 0029.
+// input was read. See docs/design/data.md.
 #pragma once
 
 #include <cstdint>

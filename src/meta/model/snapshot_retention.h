@@ -1,4 +1,4 @@
-// SnapshotRetention decides which versions the snapshots of directories need. See ADR 0049.
+// SnapshotRetention decides which versions the snapshots of directories need. See docs/design/snapshots.md.
 //
 // The marker of a cut makes a partition save versions of all its records. A snapshot of a directory needs
 // only those of the inodes that were below or above that directory at the cut. The others are dropped inode

@@ -1,4 +1,4 @@
-// The records behind file system snapshots. See ADR 0049.
+// The records behind file system snapshots. See docs/design/snapshots.md.
 //
 // A snapshot starts as one *marker* in each partition. When a record changes for the first time after a
 // marker, its old value is saved as a *version* with the id of that snapshot. A snapshot therefore sees the

@@ -1,5 +1,5 @@
 // Squashing maps the superuser, or all users, to an anonymous user, as root_squash and all_squash do in
-// exports(5). See ADR 0054.
+// exports(5). See docs/design/client.md.
 //
 // The Check functions hold the rules that do not depend on the caller, which a metaserver does not know. The
 // metaserver applies them to the requests of a squashing token. The client applies them too, because under a

@@ -1,4 +1,5 @@
-// The store generation decides which copy of a file system's metadata owns the data store. See ADR 0038.
+// The store generation decides which copy of a file system's metadata owns the data store. See
+// docs/design/data.md.
 //
 // The metadata and the store each record a generation. The owner advances it in the metadata first and in the
 // store second, so metadata_generation >= store_generation holds for the owner at all times. The upper bits

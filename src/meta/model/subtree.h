@@ -1,4 +1,4 @@
-// Subtree: decides which inodes a token for one directory may access. See ADR 0026.
+// Subtree: decides which inodes a token for one directory may access. See docs/design/cluster.md.
 //
 // An instance serves a single request. It resolves the path when it is created, and tests an inode by walking
 // up its parents. The Check methods return kAccessDenied for an inode

@@ -1,4 +1,5 @@
-// The records that list the *tenants* of a copyset: the file systems in a shared one (ADR 0051), and forks.
+// The records that list the *tenants* of a copyset: the file systems in a shared one
+// (docs/design/metadata.md), and forks.
 //
 // The value of a record is one byte of flags followed by the UUID that the MDS has given the file system.
 #pragma once

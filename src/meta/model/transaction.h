@@ -1,5 +1,5 @@
-// Cross-partition transactions: a two-phase commit that the client drives. See ADR 0011. For a mount
-// with a restricted token, a metaserver takes the role of the client (ADR 0061).
+// Cross-partition transactions: a two-phase commit that the client drives. See docs/design/metadata.md. For a
+// mount with a restricted token, a metaserver takes the role of the client (docs/design/cluster.md).
 //
 // The client evaluates an operation over records that it has fetched, and splits the reads and writes into
 // one part per partition. One partition is the coordinator. The steps are:

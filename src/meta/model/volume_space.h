@@ -1,4 +1,4 @@
-// The space allocator of a block volume. See ADR 0043.
+// The space allocator of a block volume. See docs/design/data.md.
 //
 // Every block after the volume's header belongs either to one object or to one account. An account is a set
 // of blocks that has an owner and is stored in a partition. Blocks move only within a transaction, so they

@@ -1,5 +1,5 @@
 // The rule by which a witness (the MDS or a peer) updates its record of a metaserver's log position.
-// See ADR 0037.
+// See docs/design/metadata.md.
 #pragma once
 
 #include "meta/proto/topology.pb.h"

@@ -1,5 +1,5 @@
 // The methods of MetaServerService: their numbers on the RPC transport (docs/reference/formats.md), and the
-// mapping between operation descriptors and their messages (ADR 0040).
+// mapping between operation descriptors and their messages (docs/design/metadata.md).
 #pragma once
 
 #include <algorithm>

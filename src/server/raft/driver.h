@@ -1,6 +1,6 @@
 // Driver runs one replica of a Raft group. It passes requests and peer messages to the engine, and it
-// processes each Ready that the engine produces in this order: persist, send, apply, advance. ADR 0005 lists
-// the rules that it follows.
+// processes each Ready that the engine produces in this order: persist, send, apply, advance.
+// docs/design/metadata.md lists the rules that it follows.
 //
 // It delegates to the components at the end of the class. Only Host uses this class directly; other code
 // sees it as a Group. Not thread-safe.

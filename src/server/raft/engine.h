@@ -1,5 +1,5 @@
 // Engine is the Raft algorithm as a pure state machine, without I/O, clocks or threads. This interface hides
-// which library implements it. See ADR 0005.
+// which library implements it. See docs/design/metadata.md.
 //
 // An engine holds any number of groups and is used by one thread. Inputs are queued. Run executes them in
 // order and returns one Output for each group that had an input:

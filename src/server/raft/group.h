@@ -15,7 +15,7 @@
 namespace curvefs::raft {
 
 // Configures the leader lease, which lets the leader serve reads without contacting a quorum. All replicas of
-// a group must use the same values. See ADR 0009.
+// a group must use the same values. See docs/design/metadata.md.
 struct LeaseOptions {
   const Clock* clock = nullptr;  // Null disables the lease, so that every read needs a quorum.
   Duration tick{};               // The minimum interval between calls of Host::Tick, by `clock`.
@@ -109,7 +109,7 @@ class Group {
   virtual Status TransferLeadership(ReplicaId to) = 0;
 
   // Returns the longest lease that may be granted to a client now. None may be granted without a valid leader
-  // lease or during a leadership transfer. See ADR 0013.
+  // lease or during a leadership transfer. See docs/design/coherence.md.
   virtual LeaseGrant GrantableLease() const = 0;
   // Records that a client holds a lease until `until`. Leadership is not transferred before then.
   virtual void RecordGrant(SteadyTime until) = 0;

@@ -2,7 +2,8 @@
 // serve reads without contacting a quorum (Ongaro's thesis, section 6.4.1).
 //
 // A follower that has received a heartbeat does not vote for an election timeout. Each heartbeat round that a
-// quorum acknowledges therefore extends the lease. ADR 0009 has the timing argument. Not thread-safe.
+// quorum acknowledges therefore extends the lease. docs/design/metadata.md has the timing argument. Not
+// thread-safe.
 #pragma once
 
 #include <algorithm>

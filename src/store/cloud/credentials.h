@@ -1,6 +1,7 @@
 // Finds credentials in the places that each provider's tools use. Error messages never include them.
 //
-// Source for S3: "Standardized credential providers", AWS SDKs and Tools Reference Guide. See ADR 0052.
+// Source for S3: "Standardized credential providers", AWS SDKs and Tools Reference Guide. See
+// docs/design/data.md.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,6 @@
 // Protocol translates the operations of a Client into the HTTP interface of one provider, and interprets the
-// replies. Retries, timeouts and the renewal of credentials are the same for all providers. See ADR 0067.
+// replies. Retries, timeouts and the renewal of credentials are the same for all providers. See
+// docs/design/data.md.
 //
 // A Protocol has no state and does no I/O, so it is thread-safe.
 #pragma once

@@ -34,7 +34,7 @@ std::string ObjectKey(const Location& location, const ObjectName& name);
 // the permission to delete is optional too, and a probe that writes stores there whether it is granted.
 Status Probe(Client& client, const Location& location, bool read_only, bool* may_delete = nullptr);
 
-// The contents of the marker. ADR 0038 explains the last two fields.
+// The contents of the marker. docs/design/data.md explains the last two fields.
 struct Owner {
   std::string uuid, name;
   uint64_t generation = 0;

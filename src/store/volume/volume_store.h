@@ -1,4 +1,4 @@
-// VolumeStore is the ObjectStore on a block volume. See ADR 0043.
+// VolumeStore is the ObjectStore on a block volume. See docs/design/data.md.
 //
 // An object has the format of object_format.h, padded to whole blocks, and is never written in place. It is
 // durable when Put returns. The volume has no directory: the metadata records each object's location, and the

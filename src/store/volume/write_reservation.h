@@ -1,6 +1,6 @@
 // WriteReservation sets volume space aside for data that a write cache has accepted, like the delayed
 // allocation of a local file system. The writer then gets ENOSPC, and the later flush does not, however many
-// clients compete for the space. See ADR 0043.
+// clients compete for the space. See docs/design/data.md.
 #pragma once
 
 #include <algorithm>

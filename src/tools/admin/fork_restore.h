@@ -1,4 +1,4 @@
-// Restores the forks of a file system from their own backups. See ADR 0075.
+// Restores the forks of a file system from their own backups. See docs/design/snapshots.md.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,6 @@
 // Creates a file system from the records of another one, for `curvefs restore` and `curvefs load`. The result
-// refers to the objects of the original, and does not own its data store until a takeover. See ADR 0050.
+// refers to the objects of the original, and does not own its data store until a takeover. See
+// docs/design/snapshots.md.
 #pragma once
 
 #include <functional>

@@ -84,8 +84,8 @@ void AddExportCommand(Command& parent);
 void AddFileCommands(Command& parent);
 
 // Replaces this process with curvefs-SERVER from the same directory as this program. The servers are separate
-// programs because of the Go runtime; see ADR 0005. Returns an exit code only on failure, which it reports as
-// an error of `command`.
+// programs because of the Go runtime; see docs/design/metadata.md. Returns an exit code only on failure,
+// which it reports as an error of `command`.
 int ExecServer(const std::string& server, std::string_view command, std::vector<std::string> args);
 
 }  // namespace curvefs::cli

@@ -1,4 +1,4 @@
-// Decides which requests the web console serves. See ADR 0045.
+// Decides which requests the web console serves. See docs/design/cluster.md.
 #pragma once
 
 #include <string>

@@ -1,5 +1,5 @@
 // Reads a consistent, point-in-time copy of the metadata of a cluster file system across all its partitions,
-// while the file system is in use. fsck, gc and dump work on that copy. See ADR 0016.
+// while the file system is in use. fsck, gc and dump work on that copy. See docs/design/metadata.md.
 //
 // The copy is held in a kv::ScratchMemory. Not thread-safe.
 #pragma once

@@ -1,5 +1,5 @@
 // Holds the repair lock in every copyset of a cluster file system, which allows writing raw records. Other
-// clients wait until this object is destroyed. See ADR 0016. Not thread-safe.
+// clients wait until this object is destroyed. See docs/design/metadata.md. Not thread-safe.
 #pragma once
 
 #include <map>

@@ -2,7 +2,7 @@
 // deletes freed objects, reclaims volume space, compacts fragmented chunks and repacks underused packs.
 //
 // It is not a mount: the MDS does not record it, and it takes neither read leases nor delegations. Every step
-// is one that a mount could take, so it may be killed at any time. See ADR 0044.
+// is one that a mount could take, so it may be killed at any time. See docs/design/cluster.md.
 #pragma once
 
 #include <atomic>

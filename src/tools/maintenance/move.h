@@ -1,4 +1,5 @@
-// Makes the replica of a file system its data store. The file system must not be mounted. See ADR 0050.
+// Makes the replica of a file system its data store. The file system must not be mounted. See
+// docs/design/snapshots.md.
 //
 // The functions first bring the replica up to date, unless `store_is_lost` is set. Afterward, no client can
 // write to the previous store, whose objects remain. They block, and can be repeated after an interruption.

@@ -1,5 +1,5 @@
 // The maintenance service claims the file systems of a cluster that no other service has, and maintains them
-// with a bounded pool of workers. See ADR 0044.
+// with a bounded pool of workers. See docs/design/cluster.md.
 //
 // One thread lists the file systems and renews the claims. A worker "visits" one file system for a time
 // slice. A visit starts by reading the backlog, and opens a client only if there is work, so an idle file

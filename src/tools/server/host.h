@@ -1,5 +1,5 @@
-// The service of one host: its directory, and the agent that tells the supervisor what to run. See ADR 0073,
-// and docs/reference/formats.md for the files. Every `dir` must be absolute.
+// The service of one host: its directory, and the agent that tells the supervisor what to run. See
+// docs/design/cluster.md, and docs/reference/formats.md for the files. Every `dir` must be absolute.
 #pragma once
 
 #include <map>

@@ -1,5 +1,6 @@
 // The rules by which a cluster changes its etcd members and replaces its authority. The functions do no I/O.
-// They derive each step from the current state alone, so any host can continue after a crash. See ADR 0073.
+// They derive each step from the current state alone, so any host can continue after a crash. See
+// docs/design/cluster.md.
 #pragma once
 
 #include <cstdint>

@@ -13,7 +13,8 @@ if(CURVEFS_INJECTED_BUGS)
 endif()
 set_tests_properties(raft_group PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT})
 set_tests_properties(raft_group_full PROPERTIES TIMEOUT 3600 LABELS full ENVIRONMENT CURVEFS_SIM_SEEDS=1500)
-# curvefs must not contain a Go runtime (ADR 0005). The check of raft_group_test shows that the search would find one.
+# curvefs must not contain a Go runtime (docs/design/metadata.md). The check of raft_group_test shows that the search
+# would find one.
 foreach(name curvefs raft_group_test)
   add_test(NAME go_in_${name} COMMAND sh -c "nm '$<TARGET_FILE:${name}>' | grep -q 'runtime\\.gopanic'")
 endforeach()

@@ -260,8 +260,8 @@ auto WithAndWithoutBug() {
 #endif
 }
 
-// ---- The leader lease (ADR 0009). Each scenario ends with a read at the old leader after a new one may have
-// been elected.
+// ---- The leader lease (docs/design/metadata.md). Each scenario ends with a read at the old leader after a
+// new one may have been elected.
 
 class LeaseScenario : public Scenario {
  protected:

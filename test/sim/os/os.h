@@ -1,4 +1,4 @@
-// A deterministic operating system for unmodified production code. See ADR 0064.
+// A deterministic operating system for unmodified production code. See docs/architecture.md.
 //
 // The linker redirects the calls for threads, locks, clocks, random numbers and sockets to this directory.
 // Threads are coroutines, so only one runs at a time, and time passes only while all of them wait. The seed

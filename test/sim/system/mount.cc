@@ -466,7 +466,8 @@ Result<std::string> Mount::ReadFile(const std::string& path) {
     if (os::Chance(0.02) && Read(file)) {
       os::Sleep(os::Between(100ms, 15s));
       bytes = Read(file);
-      // A new leader cannot attribute an orphan to the tenant if its directory is gone too. See ADR 0026.
+      // A new leader cannot attribute an orphan to the tenant if its directory is gone too. See
+      // docs/design/cluster.md.
       if (!bytes && bytes.error() == Code::kNotFound && is_tenant && !scenario().is_calm())
         return bytes.error();
       return bytes ? Status()

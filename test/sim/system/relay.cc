@@ -1,5 +1,5 @@
 // The relay hands a tree from mount to mount without pauses, and compares what each of them sees with a
-// model. It exercises the mechanisms of ADR 0070.
+// model. It exercises the mechanisms of docs/design/coherence.md.
 #include <algorithm>
 #include <ranges>
 #include <thread>

@@ -1,4 +1,4 @@
-// Package driver implements the identity, controller and node services of CSI. See ADR 0056.
+// Package driver implements the identity, controller and node services of CSI. See docs/design/cluster.md.
 package driver
 
 import (

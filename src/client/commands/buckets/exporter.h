@@ -1,4 +1,4 @@
-// Writes one snapshot of a directory tree into a bucket, as plain objects. See ADR 0068.
+// Writes one snapshot of a directory tree into a bucket, as plain objects. See docs/design/data.md.
 #pragma once
 
 #include "client/assembly/file_system.h"

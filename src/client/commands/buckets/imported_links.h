@@ -1,4 +1,4 @@
-// ImportedLinks restores the hard links that a manifest records. See ADR 0068.
+// ImportedLinks restores the hard links that a manifest records. See docs/design/data.md.
 //
 // One name of such a file, its *anchor*, is imported like any other. Each further name is a link, which a
 // hidden attribute of the inode distinguishes from the links of users. The leader replaces only files with

@@ -1,4 +1,5 @@
-// Makes the objects below a prefix appear as files, and copies their data on request. See ADR 0068.
+// Makes the objects below a prefix appear as files, and copies their data on request. See
+// docs/design/data.md.
 //
 // Both functions block, and return the counters that docs/existing-buckets.md explains. They keep no state
 // besides the tree, so a repeated call continues an interrupted one.

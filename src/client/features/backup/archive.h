@@ -1,4 +1,4 @@
-// The format of backups in a store. See ADR 0050 and docs/reference/formats.md.
+// The format of backups in a store. See docs/design/snapshots.md and docs/reference/formats.md.
 //
 // An *archive* has the records of one backup: either all of them (a *full* archive), or those that differ
 // from an earlier backup (a *delta*). It consists of compressed *parts*, and of a *manifest* that is written
@@ -29,7 +29,7 @@ using BackupProgress = std::function<Status(uint64_t records)>;
 // The secrets of a backup.
 struct BackupKeys {
   std::optional<DataKey> data;  // Set if the file system is encrypted and its secret is known.
-  std::string recovery;         // Not empty if it requires tokens. See ADR 0062.
+  std::string recovery;         // Not empty if it requires tokens. See docs/design/snapshots.md.
   std::string derived;          // May replace `data`, except for the formats of version 0.1.0.
 };
 // Returns the value for BackupKeys::derived. It reveals nothing about the data key.

@@ -1,4 +1,5 @@
-// Creates and expires the backups of a file system, in its data store or in its replica. See ADR 0050.
+// Creates and expires the backups of a file system, in its data store or in its replica. See
+// docs/design/snapshots.md.
 //
 // A backup has the records of one hidden snapshot. In the data store, that snapshot exists for as long as the
 // backup is retained, and protects its objects. A replica has its own objects, so it needs a snapshot only as

@@ -1,4 +1,5 @@
-// The objects in a replica: a second store that has a copy of the data, and backups of its own. See ADR 0050.
+// The objects in a replica: a second store that has a copy of the data, and backups of its own. See
+// docs/design/snapshots.md.
 //
 // An object has the same name and the same bytes in both stores, so copying it needs no data key. It is
 // copied before the first backup that refers to it, and deleted after the last. All functions block.

@@ -1,5 +1,5 @@
 // Buckets connects a client to the buckets that it imports from and exports to, and reads foreign objects.
-// The metadata has their addresses, and each client uses its own credentials. See ADR 0068.
+// The metadata has their addresses, and each client uses its own credentials. See docs/design/data.md.
 #pragma once
 
 #include <map>

@@ -1,6 +1,6 @@
 // CacheGroup connects a client to a cache group, in which the clients of a cluster file system share their
-// disk caches. It fetches the list of members from the MDS, and may make the client one of them. See ADR
-// 0069.
+// disk caches. It fetches the list of members from the MDS, and may make the client one of them. See
+// docs/design/data.md.
 #pragma once
 
 #include <functional>

@@ -1,5 +1,5 @@
 // Maintainer does the scheduled work of one file system: snapshots, backups, the replica, drills, and the
-// expiry of the trash. See ADR 0044.
+// expiry of the trash. See docs/design/cluster.md.
 //
 // Its host is a maintenance service, a standalone mount, or the one mount of a cluster that holds the claim
 // in the catalog while no service does the work. Each kind of work is a job in the thread pool, so a slow

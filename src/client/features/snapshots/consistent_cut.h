@@ -1,5 +1,5 @@
 // Fixes the state of all copysets of a file system at one instant. Snapshots, backups, dump, fsck and gc all
-// start this way. See ADR 0016.
+// start this way. See docs/design/metadata.md.
 //
 // Pause every member. If each pause then still lasts when it is ended, by Resume or by CaptureSnapshot, the
 // pinned states have coexisted. Not thread-safe.

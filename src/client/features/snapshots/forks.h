@@ -1,4 +1,4 @@
-// Creates and deletes forks. See ADR 0075. All functions are thread-safe and block.
+// Creates and deletes forks. See docs/design/snapshots.md. All functions are thread-safe and block.
 #pragma once
 
 #include <string>

@@ -1,4 +1,5 @@
-// Returns a live directory tree to its state in a snapshot, for `curvefs snapshot rollback`. See ADR 0049.
+// Returns a live directory tree to its state in a snapshot, for `curvefs snapshot rollback`. See
+// docs/design/snapshots.md.
 #pragma once
 
 #include "client/features/snapshots/tree_diff.h"

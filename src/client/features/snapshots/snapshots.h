@@ -1,4 +1,4 @@
-// Creates, deletes and measures snapshots. See ADR 0049.
+// Creates, deletes and measures snapshots. See docs/design/snapshots.md.
 //
 // The *catalog* in partition 0 lists the snapshots. Clients modify it with compare-and-swap, so any number of
 // them may call these functions at once. All functions block.

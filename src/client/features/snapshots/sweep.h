@@ -1,5 +1,5 @@
 // A *sweep* drops the versions that the cuts have saved but no snapshot of a directory needs, and charges
-// each directory for what its snapshots retain. See ADR 0049.
+// each directory for what its snapshots retain. See docs/design/snapshots.md.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,5 @@
-// Compares a directory tree in two snapshots, for `curvefs snapshot diff` and `rollback`. See ADR 0049.
+// Compares a directory tree in two snapshots, for `curvefs snapshot diff` and `rollback`. See
+// docs/design/snapshots.md.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

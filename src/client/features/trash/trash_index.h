@@ -45,8 +45,8 @@ class TrashIndex {
 
   const std::vector<Entry>& entries() const { return entries_; }  // The oldest first.
 
-  // Restores the most recent removal (ADR 0060), or everything that was deleted at or after `since`, and any
-  // deleted ancestors. Returns kNotFound if there is no such entry.
+  // Restores the most recent removal (docs/design/metadata.md), or everything that was deleted at or after
+  // `since`, and any deleted ancestors. Returns kNotFound if there is no such entry.
   Result<Restored> Restore(std::optional<Timestamp> since, const Changed& changed);
   // Returns the entries that the user may delete permanently, the oldest first.
   std::vector<meta::TombstoneId> Droppable() const;

@@ -1,4 +1,4 @@
-// SpaceManager is a client's part of the space allocator of a volume. See ADR 0043.
+// SpaceManager is a client's part of the space allocator of a volume. See docs/design/data.md.
 //
 // It reserves space in large steps, one reservation per partition, and allocates objects from those without a
 // request. It returns what it does not need for dirty data when it is idle, and as soon as it sees that the

@@ -1,4 +1,4 @@
-// Replaces the RocksDB engine in the portable libcurvefs.so. See ADR 0065.
+// Replaces the RocksDB engine in the portable libcurvefs.so. See docs/architecture.md.
 #include <cstdlib>
 
 #include "meta/kv/store.h"

@@ -1,5 +1,5 @@
 // LeaseCache caches one copyset's metadata under a read lease from its leader: attributes, positive and
-// negative dentries, directory listings and extent records. See ADR 0013, and
+// negative dentries, directory listings and extent records. See docs/design/coherence.md, and
 // server/metaserver/lease/lease_table.h for the server side.
 //
 // A reply is cached only if nothing that could invalidate it has happened since its request began: a lease

@@ -1,5 +1,5 @@
 // WalkPredictor detects that a program is walking through a tree, and predicts the directories that it will
-// need next, so that one request can serve many of them (ADR 0070).
+// need next, so that one request can serve many of them (docs/design/coherence.md).
 //
 // It remembers the subdirectories of the directories that were fetched. A request for one of them is a step
 // of a walk, and each further step doubles the number of predictions. Thread-safe.

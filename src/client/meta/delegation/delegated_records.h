@@ -1,5 +1,6 @@
 // DelegatedRecords is a mount's copy of the records that its delegations cover, including its own unsent
-// modifications. The mount evaluates operations over it with the functions in src/meta/model (ADR 0042).
+// modifications. The mount evaluates operations over it with the functions in src/meta/model
+// (docs/design/coherence.md).
 //
 // The copy is partial. An evaluation reads through an Access, which reports what was missing. The caller then
 // discards the result, fetches those records, passes them to Learn and evaluates again. A local modification

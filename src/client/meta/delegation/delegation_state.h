@@ -1,6 +1,7 @@
 // DelegationState is what a mount knows about its delegations in one copyset: which it holds, the records
-// that they cover, the queue of its operations, and what it may consume (ADR 0042). It evaluates operations
-// and builds batches, but does no I/O and never waits. Delegations (delegations.h) drives it.
+// that they cover, the queue of its operations, and what it may consume (docs/design/coherence.md). It
+// evaluates operations and builds batches, but does no I/O and never waits. Delegations (delegations.h)
+// drives it.
 //
 // Invariants:
 //  - Every node belongs to a delegation in delegations_ that is not kAcquiring.

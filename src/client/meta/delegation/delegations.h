@@ -1,5 +1,6 @@
 // Delegations runs a mount's operations locally on the directories and files that the leader of one copyset
-// has delegated to it (ADR 0042). It acquires and returns the delegations, and sends the queued operations.
+// has delegated to it (docs/design/coherence.md). It acquires and returns the delegations, and sends the
+// queued operations.
 //
 //   ASSIGN_OR_RETURN(const bool local, delegations.TryMutate(mutation));
 //   if (!local) ... send the mutation as a request of its own ...

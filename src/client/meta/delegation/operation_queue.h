@@ -1,5 +1,5 @@
 // OperationQueue holds the operations that a mount has evaluated under its delegations in one copyset and not
-// yet sent, and decides where a batch may end (ADR 0042).
+// yet sent, and decides where a batch may end (docs/design/coherence.md).
 //
 // Every entry has a position. Invariant: committed() <= taken() <= last().
 //

@@ -1,6 +1,6 @@
 // Invitations, and the directory in which a client stores the credentials that it has obtained with one. See
-// ADR 0073. The directory outlives the process, so that a client can return after its certificate has
-// expired, or after the hosts in its invitation have been replaced.
+// docs/design/cluster.md. The directory outlives the process, so that a client can return after its
+// certificate has expired, or after the hosts in its invitation have been replaced.
 //
 // All functions are thread-safe, and several processes can share a directory. No error includes a secret.
 #pragma once

@@ -1,5 +1,5 @@
-// GrpcPort: a gRPC server with the health and reflection services and per-host resource limits. See ADR 0031.
-// Its methods exchange encoded messages, so their handlers do not depend on gRPC.
+// GrpcPort: a gRPC server with the health and reflection services and per-host resource limits. See
+// docs/design/cluster.md. Its methods exchange encoded messages, so their handlers do not depend on gRPC.
 #pragma once
 
 #include <functional>

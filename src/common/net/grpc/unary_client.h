@@ -1,5 +1,5 @@
 // UnaryClient makes blocking unary gRPC calls. It uses nghttp2 instead of the gRPC library, whose threads and
-// global state do not survive fork(2) (ADR 0057). The protocol is that of "gRPC over HTTP2",
+// global state do not survive fork(2) (docs/design/client.md). The protocol is that of "gRPC over HTTP2",
 // doc/PROTOCOL-HTTP2.md in the gRPC repository.
 //
 // Thread-safe. The calling thread does all I/O. Each concurrent call has a connection of its own, and idle

@@ -1,4 +1,4 @@
-// The vocabulary of operation descriptors (ADR 0040).
+// The vocabulary of operation descriptors (docs/design/metadata.md).
 //
 // A descriptor is a copyable struct that holds the arguments of one metadata operation and states everything
 // that generic code needs to route and execute it:

@@ -1,5 +1,5 @@
 // Creates, replaces and removes the entries that stand for objects in a bucket, for `curvefs import`. See
-// ADR 0068. No other operation accepts a new foreign extent.
+// docs/design/data.md. No other operation accepts a new foreign extent.
 #pragma once
 
 #include <string_view>

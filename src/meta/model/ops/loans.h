@@ -1,4 +1,4 @@
-// Sharing of objects between files in different partitions. See ADR 0048.
+// Sharing of objects between files in different partitions. See docs/design/data.md.
 //
 // A reference count is stored in one partition, so that it changes atomically with the extents. A partition
 // can therefore use an object of another only through a *loan*, which counts as one reference at the lender.

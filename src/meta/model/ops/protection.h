@@ -2,7 +2,7 @@
 //
 // An immutable inode cannot change at all, except for these flags and its access time. An append-only file
 // can only grow, and an append-only directory can only gain entries. Neither kind can be linked, unlinked or
-// renamed, and neither can get another owner, mode or extended attribute. See ADR 0054.
+// renamed, and neither can get another owner, mode or extended attribute. See docs/design/client.md.
 #pragma once
 
 #include "common/base/status.h"

@@ -1,4 +1,4 @@
-// The trash retains deleted files for a while. See ADR 0060.
+// The trash retains deleted files for a while. See docs/design/metadata.md.
 //
 // A deletion has the same effects with and without the trash. In addition, it writes a Tombstone into the
 // partition of the inode. An orphan that has tombstones is *retired* instead of purged: it loses its orphan

@@ -1,4 +1,4 @@
-// Tests the election scenarios S1 to S10 (docs/reference/election-scenarios.md) on the in-memory store, with
+// Tests the election scenarios S1 to S10 (docs/design/cluster.md) on the in-memory store, with
 // simulated time and faults, and the main ones on a real etcd.
 #include "server/mds/election/election.h"
 

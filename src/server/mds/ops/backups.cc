@@ -1,4 +1,4 @@
-// What the MDS stores about the backups and the replica of a file system. See ADR 0050.
+// What the MDS stores about the backups and the replica of a file system. See docs/design/snapshots.md.
 #include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "server/mds/ops/operations.h"

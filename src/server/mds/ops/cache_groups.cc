@@ -1,4 +1,4 @@
-// The membership of cache groups. See ADR 0069.
+// The membership of cache groups. See docs/design/data.md.
 #include <algorithm>
 
 #include "common/base/gcm.h"

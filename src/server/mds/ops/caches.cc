@@ -1,4 +1,4 @@
-// Records of client write-back caches that hold pending uploads. See ADR 0018.
+// Records of client write-back caches that hold pending uploads. See docs/design/data.md.
 #include <algorithm>
 #include <utility>
 

@@ -1,4 +1,4 @@
-// The creation, the expiry and the deletion of forks. See ADR 0075.
+// The creation, the expiry and the deletion of forks. See docs/design/snapshots.md.
 #include <algorithm>
 
 #include "common/base/fork_objects.h"

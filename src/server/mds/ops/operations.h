@@ -44,7 +44,7 @@ struct OpContext {
   uint64_t object_id_batch = 1 << 20;  // Object ids that are reserved at a time.
   std::function<uint64_t()> random = [] { return uint64_t{0}; };
   uint32_t session_time_ms = 0;
-  uint64_t share_copysets_after = 16;  // Copysets per metaserver. See ADR 0051.
+  uint64_t share_copysets_after = 16;  // Copysets per metaserver. See docs/design/metadata.md.
   bool require_tokens = false;         // Every new file system needs a token.
   std::optional<MasterKey> master_key;
   std::function<int64_t()> now_s = [] { return int64_t{0}; };  // Seconds since 1970.
@@ -299,7 +299,7 @@ Status JoinCluster(StateTxn& txn, OpContext& context, const proto::RegisterMetas
                    proto::RegisterMetaserverResponse* response);
 // Applies the report to the metaserver's row and returns the position that is recorded afterwards. A report
 // that does not change the position writes nothing. Errors: kNotFound if the metaserver is not registered,
-// kNotPermitted if the token is wrong. See ADR 0037.
+// kNotPermitted if the token is wrong. See docs/design/metadata.md.
 Status ReportLogPosition(StateTxn& txn, const proto::ReportLogPositionRequest& request,
                          proto::ReportLogPositionResponse* response);
 Status RetireMetaserver(StateTxn& txn, const proto::RetireMetaserverRequest& request);
@@ -339,8 +339,8 @@ Status JoinSharedCopyset(StateTxn& txn, OpContext& context, uint32_t fs);
 bool IsDeletedTenant(const State& state, uint32_t copyset, const proto::FsUsage& tenant);
 // The counter whose existence permits dropping a file system from a shared copyset.
 std::string TenantTombstone(uint32_t copyset, uint32_t fs, const std::string& fs_uuid);
-// Makes the copyset's partitions read-only and creates as many new ones elsewhere; see ADR 0047. The errors
-// are those of EnsurePartitions.
+// Makes the copyset's partitions read-only and creates as many new ones elsewhere; see
+// docs/design/metadata.md. The errors are those of EnsurePartitions.
 Status SealCopyset(StateTxn& txn, OpContext& context, uint32_t fs, uint32_t copyset);
 // Adds the routes of a file system, unless it has only one copyset.
 void FillRoutes(const State& state, uint32_t fs, proto::CopysetRoutes* routes);

@@ -1,4 +1,5 @@
-// The claims with which maintenance services divide the file systems among themselves. See ADR 0044.
+// The claims with which maintenance services divide the file systems among themselves. See
+// docs/design/cluster.md.
 #include <optional>
 #include <utility>
 

@@ -1,5 +1,5 @@
-// Decides when a file system gets more copysets, and which of them mounts should avoid. See ADR 0047. The
-// functions are pure.
+// Decides when a file system gets more copysets, and which of them mounts should avoid. See
+// docs/design/metadata.md. The functions are pure.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // The copy of the cluster state that every metaserver stores, so that the state survives the loss of etcd.
-// See ADR 0050.
+// See docs/design/snapshots.md.
 #pragma once
 
 #include <string>

@@ -1,5 +1,6 @@
 // DelegationManager decides which delegations to grant, and fences a holder that does not answer a recall
-// (ADR 0042). DelegationTxn writes the records of one grant or one batch of delegated operations.
+// (docs/design/coherence.md). DelegationTxn writes the records of one grant or one batch of delegated
+// operations.
 //
 // Not thread-safe; both belong to the event loop of the copyset.
 #pragma once

@@ -1,5 +1,5 @@
-// DelegationTable is the leader's index of the delegations in a copyset (ADR 0042). It also recalls them, and
-// holds the requests that wait for a recall.
+// DelegationTable is the leader's index of the delegations in a copyset (docs/design/coherence.md). It also
+// recalls them, and holds the requests that wait for a recall.
 //
 // The records in meta/model/delegation.h are authoritative. A delegation enters the table when its grant is
 // proposed, and leaves when its return is committed. No other session can therefore observe the holder's

@@ -55,7 +55,8 @@ enum Rule {
 
   // These are enforced where the value is used.
   kName,         // meta::CheckName, or meta::SetXattr.
-  kExtent,       // ChunkRecord::IsValid. A new object must come from a grant to the token (ADR 0039).
+  kExtent,       // ChunkRecord::IsValid. A new object must come from a grant to the token
+                 // (docs/design/cluster.md).
   kOwnSession,   // The value is looked up only within the sessions of the token, or is a session's secret id.
   kOperation,    // A part of a nested request, which passes through this table.
   kSameFile,     // meta::AppendChunks requires the inode of the enclosing message.

@@ -1,4 +1,4 @@
-// Decides what a token for a subtree, or one that squashes users, may do (ADR 0026 and ADR 0061). One table
+// Decides what a token for a subtree, or one that squashes users, may do (docs/design/cluster.md). One table
 // has a rule for each method and for each field of its request. Whatever has no rule is refused.
 #pragma once
 

@@ -1,4 +1,4 @@
-// Handlers for delegations (ADR 0042). metaserver.proto documents each method.
+// Handlers for delegations (docs/design/coherence.md). metaserver.proto documents each method.
 
 #include "common/base/limits.h"
 #include "meta/model/keys.h"

@@ -878,7 +878,7 @@ TEST_F(DelegatedQuotaTest, OrphanThatGrowsWithoutAReportedChargeIsBounded) {
              Code::kOk)
     length += kStep;
   EXPECT_EQ(length, 2 * kQuotaBytes);
-  // Buffered writes add their margin. The sum is the bound in docs/reference/guarantees.md.
+  // Buffered writes add their margin. The sum is the bound in docs/semantics.md.
   ASSERT_EQ(Apply(holder, OperationBatch().ReturnAll()), Code::kOk);
   for (const uint64_t beyond : {1, 0}) {
     auto append = AppendOf(second, 1);

@@ -2,8 +2,8 @@
 // evaluates it in the copyset and encodes the response. Handlers know nothing about the transport, so gRPC
 // and the RPC transport share them.
 //
-// An operation with a descriptor gets its row automatically (ADR 0040). The other methods have hand-written
-// handlers, which each source file of this directory lists at its end.
+// An operation with a descriptor gets its row automatically (docs/design/metadata.md). The other methods have
+// hand-written handlers, which each source file of this directory lists at its end.
 //
 // Handlers run on the copyset's event loop.
 #pragma once

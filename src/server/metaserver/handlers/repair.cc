@@ -1,4 +1,4 @@
-// Handlers for the repair lock (ADR 0016). metaserver.proto documents each method.
+// Handlers for the repair lock (docs/design/metadata.md). metaserver.proto documents each method.
 
 #include "common/base/bytes.h"
 #include "common/base/limits.h"

@@ -1,4 +1,5 @@
-// The handlers for snapshots, for cloning trees (ADR 0049), and for pinned views (ADR 0016).
+// The handlers for snapshots, for cloning trees (docs/design/snapshots.md), and for pinned views
+// (docs/design/metadata.md).
 
 #include "common/base/bytes.h"
 #include "common/base/format.h"

@@ -1,5 +1,6 @@
-// Restricts a client whose token squashes users (ADR 0054). Requests do not name their caller, so the
-// metaserver enforces only the rules of meta/model/squash.h, and the client checks the permissions of files.
+// Restricts a client whose token squashes users (docs/design/client.md). Requests do not name their caller,
+// so the metaserver enforces only the rules of meta/model/squash.h, and the client checks the permissions of
+// files.
 #pragma once
 
 #include <google/protobuf/message.h>

@@ -1,5 +1,5 @@
-// LeaseTable records which read leases each session holds (see ADR 0013). It exists only in the leader's
-// memory.
+// LeaseTable records which read leases each session holds (see docs/design/coherence.md). It exists only in
+// the leader's memory.
 //
 // A lease lets the client serve an item from its cache: the attributes and extents of an inode, one name in a
 // directory, or the listing of a directory. Before a mutation is proposed, the leader recalls the affected

@@ -1,5 +1,6 @@
 // WatchTable records which sessions have the pages of a file in their kernel's cache while the file is open.
-// See ADR 0027. It exists only in the leader's memory, and clients replay it together with their open files.
+// See docs/design/coherence.md. It exists only in the leader's memory, and clients replay it together with
+// their open files.
 //
 // A kernel serves sendfile(2) and mappings from those pages without a request, so a read lease cannot protect
 // them. After a change of the data has been committed, the leader therefore sends a *notice* to each watcher,

@@ -1,5 +1,6 @@
 // RollbackGuard: detects that this metaserver was started from an old copy of its directory, and decides when
-// the replicas found at startup may take part in Raft. See ADR 0037 for the protocol and its limits.
+// the replicas found at startup may take part in Raft. See docs/design/metadata.md for the protocol and its
+// limits.
 //
 // The guard reports this metaserver's log position to its witnesses (the MDS and the peers) and compares
 // their records with the directory's run history. It is also the witness of its peers.

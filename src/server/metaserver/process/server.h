@@ -48,8 +48,8 @@ struct ServerOptions {
   bool has_mds = false;  // The server receives routes with SetRoutes, so file systems can span copysets.
   size_t loops = 1;
   Duration tick = std::chrono::milliseconds(60);  // The election timeout is 10 to 20 ticks.
-  // The maximum relative clock drift that leader leases tolerate (see ADR 0009). If unset, every read needs a
-  // quorum round. It must be the same on all metaservers.
+  // The maximum relative clock drift that leader leases tolerate (see docs/design/metadata.md). If unset,
+  // every read needs a quorum round. It must be the same on all metaservers.
   std::optional<double> lease_drift = 0.05;
   ReplicatedOptions copyset;         // The engine must be the one that `dir` was created with.
   uint64_t meta_memory = 256 << 20;  // The memory in bytes that all RocksDB stores share.

@@ -28,7 +28,7 @@
 
 namespace curvefs::metaserver {
 
-// Empty files in ServerDir::CopysetDir. See ADR 0037.
+// Empty files in ServerDir::CopysetDir. See docs/design/metadata.md.
 inline constexpr char kRolledBackMarker[] = "/rolled-back";  // The replica may have lost state.
 inline constexpr char kRecoveredMarker[] =
     "/recovered";  // Unsafe recovery chose it, and it has not run since.

@@ -1,5 +1,6 @@
 // TransactionDriver runs the operations that need several copysets on behalf of clients, and finishes the
-// transactions that were abandoned. See ADR 0061. It also takes the cuts for snapshots of directories.
+// transactions that were abandoned. See docs/design/cluster.md. It also takes the cuts for snapshots of
+// directories.
 //
 // Each job has a thread, which blocks while the event loops execute its steps. Thread-safe.
 #pragma once

@@ -1,6 +1,6 @@
 // QuotaHolds sets aside quota for growth that has been admitted but is not in the usage counters yet. That is
 // the prepared part of a cross-partition transaction, and the usage that other copysets have below a
-// directory that has just moved. See ADR 0046.
+// directory that has just moved. See docs/design/metadata.md.
 //
 // Not thread-safe.
 #pragma once

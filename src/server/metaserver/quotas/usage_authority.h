@@ -1,5 +1,5 @@
 // UsageAuthority adds the usage that other copysets report to the local subjects of a UsageTree, and divides
-// each quota among the copysets. See ADR 0046.
+// each quota among the copysets. See docs/design/metadata.md.
 //
 // For each subject with a quota, it maintains: local usage + local reservations + the limits of all
 // subscribers <= quota. If a request does not fit, it starts a *round*, in which all copysets return what

@@ -1,6 +1,7 @@
 // UsageExchange connects a copyset's leader to those of the other copysets of its file systems, so that
 // usage, quotas and subtree tokens cover the whole tree. It owns a UsageSubscriber and a UsageAuthority for
-// each file system that spans several copysets, and holds the requests that wait for them. See ADR 0046.
+// each file system that spans several copysets, and holds the requests that wait for them. See
+// docs/design/metadata.md.
 //
 // For any file system with quotas, it also delays growth until the leader has counted the usage. Not
 // thread-safe; it belongs to the event loop of the copyset.

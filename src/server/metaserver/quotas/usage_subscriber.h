@@ -1,6 +1,6 @@
 // UsageSubscriber maintains the proxies of a UsageTree. It reports their usage to their authorities, and
 // receives their parents, their quotas, and the part of each quota that this copyset may use. It also fetches
-// names and object ids from other copysets. See ADR 0046.
+// names and object ids from other copysets. See docs/design/metadata.md.
 //
 // All state is in memory and belongs to one incarnation. Not thread-safe.
 #pragma once

@@ -1,7 +1,7 @@
 // ReadLeaseManager grants read leases to clients and recalls them before a conflicting mutation is proposed
-// (see ADR 0013). LeaseTable does the bookkeeping. This class maps batches to leased items, bounds client
-// leases by the Raft leader lease, and sends the messages. It also passes committed changes to the
-// WatchTable.
+// (see docs/design/coherence.md). LeaseTable does the bookkeeping. This class maps batches to leased items,
+// bounds client leases by the Raft leader lease, and sends the messages. It also passes committed changes to
+// the WatchTable.
 //
 // It has state only on the leader. Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once

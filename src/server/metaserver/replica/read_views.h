@@ -1,5 +1,6 @@
 // ReadViews provides point-in-time views of a copyset's state, so that fsck, gc and dump can read a whole
-// file system in many requests while it is being modified (see ADR 0016). A "pin" is the handle of one view.
+// file system in many requests while it is being modified (see docs/design/metadata.md). A "pin" is the
+// handle of one view.
 //
 //   pin = views.Pause(owner, ...);  // Client mutations wait from now on.
 //   views.Capture(pin);             // The view is fixed at the current state.

@@ -1,5 +1,5 @@
 // RepairLockTable records which session holds the repair lock of each file system, and holds off the other
-// sessions. The holder, `curvefs fsck --repair`, writes raw records (see ADR 0016).
+// sessions. The holder, `curvefs fsck --repair`, writes raw records (see docs/design/metadata.md).
 // RepairLockManager grants and revokes the locks.
 //
 // The table is filled only on the leader. Not thread-safe; it belongs to the event loop of the copyset.

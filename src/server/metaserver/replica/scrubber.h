@@ -1,4 +1,4 @@
-// Scrubber verifies that the replicas of a copyset have the same state. See ADR 0045.
+// Scrubber verifies that the replicas of a copyset have the same state. See docs/design/cluster.md.
 //
 // In a pass, the leader proposes log entries that change nothing. Every replica hashes a small slice of its
 // state when it applies one, and the next entry has the leader's hash. The hashes are from the same log

@@ -1,5 +1,6 @@
 // StateFiles manages the files that hold a replica's state, and sends and receives them as Raft checkpoints
-// (see ADR 0010 and docs/reference/formats.md). The paths are relative to the directory of the copyset.
+// (see docs/design/metadata.md and docs/reference/formats.md). The paths are relative to the directory of the
+// copyset.
 //
 // Memory engine:
 //   store/snapshot      the state as of the last Save; also sent to lagging replicas

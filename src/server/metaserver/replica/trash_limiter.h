@@ -1,7 +1,7 @@
 // TrashLimiter stops a tenant from filling the store through the trash faster than the background pass trims
-// it (ADR 0060). It follows the large files that subtree tokens have recently deleted. Once those alone
-// clearly exceed a directory quota, the oldest are dropped, and writes below the directory wait until they
-// are freed.
+// it (docs/design/metadata.md). It follows the large files that subtree tokens have recently deleted. Once
+// those alone clearly exceed a directory quota, the oldest are dropped, and writes below the directory wait
+// until they are freed.
 //
 // Not thread-safe; it belongs to the event loop of the copyset.
 #pragma once

@@ -1,5 +1,5 @@
 // Implements Engine with etcd's Raft library, go.etcd.io/raft/v3, through the Go shim in
-// src/server/raft/shim. See ADR 0005.
+// src/server/raft/shim. See docs/design/metadata.md.
 //
 // Using this header links a Go runtime, so only curvefs-metaserver and tests may do so. Such a process must
 // not fork, because the runtime does not survive it.

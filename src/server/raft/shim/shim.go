@@ -5,7 +5,7 @@
 // A call from C++ into Go costs microseconds, so CurvefsRaftRun takes the commands of all groups in one buffer and
 // returns the results in another. The caller owns both buffers, and neither side retains a pointer after a call.
 //
-// The other end is src/server/raft/etcd/etcd_engine.cc. See ADR 0005.
+// The other end is src/server/raft/etcd/etcd_engine.cc. See docs/design/metadata.md.
 package main
 
 /*
@@ -281,7 +281,7 @@ func (g *group) create(r *reader) {
 		Applied:         r.u64(),
 		CheckQuorum:     true,
 		PreVote:         true,
-		// The driver implements its own leader lease. See ADR 0009.
+		// The driver implements its own leader lease. See docs/design/metadata.md.
 		ReadOnlyOption: raft.ReadOnlySafe,
 		// A proposal was evaluated against this leader's state, so it is not valid on another leader.
 		DisableProposalForwarding: true,
