@@ -31,7 +31,7 @@ EXEMPT = {
     "src/store/volume/nbd_device.cc": "errno",
     "src/store/volume/volume.cc": "errno",
 }
-TEST_MAP = "docs/reference/guarantees.md"
+TEST_MAP = "docs/reference/original-design.md"
 
 UNDONE = re.compile(r"\b(TO" r"DO|FIX" r"ME|XX" r"X)\b|not implemented|unimplemented", re.IGNORECASE)
 INCLUDED_COMPONENT = re.compile(r'^#include "(\w+/\w+)/', re.MULTILINE)
@@ -42,11 +42,29 @@ ERRNO = re.compile(r"#include <(cerrno|errno\.h)>")
 # std::unique_lock is allowed, for Lockable types that are not mutexes (data::FlushLock).
 STD_MUTEX = re.compile(r"#include <(mutex|shared_mutex|condition_variable)>|"
                        r"\bstd::((recursive_|shared_|timed_)*mutex|lock_guard|scoped_lock|shared_lock|condition_variable)\b")
+# A string literal, with those that the compiler joins to it.
+LITERALS = re.compile(r'"(?:[^"\\\n]|\\.)*"(?:\s*"(?:[^"\\\n]|\\.)*")*')
+# A number in front of a plural, unless it is a limit, which is never 1.
+PLURAL = re.compile(r"(?<!limit of )(?<!at most )(?<!more than )\{\d?\} (?:(?!of |its |the |has )[a-z-]+ )?"
+                    r"(?:backups|clients|copysets|entries|extents|files|forks|hosts|members|metaservers|mounts|objects|"
+                    r"partitions|paths|replicas|sessions|snapshots|systems|times|tokens|voters)\b")
+# A Status that becomes part of another text with the name of its code.
+CODE_IN_MESSAGE = re.compile(r"\berror\(\)\.ToString\(\)|\+ (?:s|status)\.ToString\(\)|"
+                             r'fmt::format\([^;]*?: \{\}",[^;{}]*?(?<=\s)(?:s|status|\w+\.error\(\))\)')
 
 
 def is_test(path):
     name = os.path.basename(path)
     return path.startswith("test/") or "_test" in name or name.endswith("_fuzz.cc") or name.startswith("fake_")
+
+
+def check_messages(text):
+    """Yields (line, rule, text) for the messages that lack the functions of src/common/base/wording.h."""
+    for literal in LITERALS.finditer(text):
+        if found := PLURAL.search(re.sub(r'"\s+"', "", literal[0])):
+            yield text.count("\n", 0, literal.start()) + 1, "plural", f"'{found[0]}' is wrong for 1; use CountOf"
+    for found in CODE_IN_MESSAGE.finditer(text):
+        yield text.count("\n", 0, found.end()) + 1, "error-text", "quote a Status in a message with ErrorText"
 
 
 def check_file(path, text):
@@ -60,6 +78,8 @@ def check_file(path, text):
         yield 1, "header-comment", "a header must start with a comment that states its purpose"
     if text and not text.endswith("\n"):
         yield len(lines), "last-line", "the file must end with a newline"
+    if not is_test(path):
+        yield from check_messages(text)
     for number, line in enumerate(lines, 1):
         if len(line) > MAX_COLUMNS and "http" not in line and "R\"" not in line:
             yield number, "columns", f"{len(line)} columns, at most {MAX_COLUMNS}"
@@ -158,6 +178,9 @@ BAD_SAMPLES = [
     ("mutex", "src/meta/kv/bad.cc", "  std::shared_mutex mu_;\n"),
     ("mutex", "src/meta/kv/bad.cc", "  std::lock_guard lock(mu_);\n"),
     ("undone", "src/meta/kv/bad.cc", "int x;  // TO" "DO: finish\n"),
+    ("plural", "src/meta/kv/bad.cc", 'fmt::format("{} damaged "\n  "copysets", n);\n'),
+    ("error-text", "src/meta/kv/bad.cc", 'fmt::format("cannot open {}: {}", path, file.error());\n'),
+    ("error-text", "src/meta/kv/bad.cc", '"cannot open: " + file.error().ToString();\n'),
     ("throw", "src/meta/kv/bad.cc", '  throw std::runtime_error("x");\n'),
     ("sleep", "src/meta/kv/bad_test.cc", "std::this_thread::sleep_for(1s);\n"),
     ("columns", "src/meta/kv/bad.cc", "int " + "x" * 120 + ";\n"),
