@@ -11,7 +11,7 @@ from harness.s3 import SECRET_KEY, WITHOUT_KEYS, FaultProxy
 from harness.sandbox import ANY_FAILURE
 from harness.util import (FSCK_ERRORS_LEFT, KIB, MIB, MOUNT_FAILED, OPERATION_FAILED, USAGE_ERROR,
                           directory_usage, files_below, has_data, mode_of, opened, raises_errno, require_fuse,
-                          sample_tree, total_space, wait_until, write_in_synced_pieces, write_synced)
+                          sample_tree, stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +72,7 @@ def test_mount_point_may_have_an_unusual_name(box, home, name):
 def test_mounted_file_system_cannot_be_deleted_or_repaired(box, home):
     first, _ = home.mount(), home.mount()
     box.curvefs("mount", home.url, first, code=MOUNT_FAILED, says="mounted")
-    home.curvefs("fs", "delete", "home", "--yes", code=OPERATION_FAILED, says="mounted 2 times")
+    home.curvefs("fs", "delete", "home", "--yes", code=OPERATION_FAILED, says="has 2 mounts")
     box.curvefs("fsck", "--repair", home.url, code=OPERATION_FAILED, says="unmount it")
 
 
@@ -109,7 +109,7 @@ def test_info_compact_and_warmup_work_on_a_cluster_mount(box, home):
     box.run("cp", "-r", sample_tree(), a / "tree")
     caching = home.mount("--cache-dir", box.mkdir("cache"))
     box.curvefs("warmup", caching / "tree", caching / "pieces")
-    assert any(path.stat().st_size > 100 * KIB for path in files_below(box / "cache"))
+    assert any(info.st_size > 100 * KIB for info in stats_below(box / "cache").values())
     box.unmount_all()
     home.assert_clean_after_gc()
 

@@ -8,7 +8,7 @@ from harness import disks
 from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS, FaultProxy
-from harness.util import (KIB, MIB, OPERATION_FAILED, disk_usage, files_below, has_data, wait_until,
+from harness.util import (KIB, MIB, OPERATION_FAILED, disk_usage, files_below, has_data, stats_below, wait_until,
                           write_in_synced_pieces, write_synced)
 
 PASSPHRASE = "correct horse"
@@ -109,7 +109,7 @@ def test_small_blocks_and_chunks(box, cluster, standalone):
     with standalone.mount() as restored:
         assert has_data(restored / "f", expected + TEXT)
     standalone.fsck()
-    assert max(path.stat().st_size for path in files_below(fs.store)) <= 260 * KIB
+    assert max(info.st_size for info in stats_below(fs.store).values()) <= 260 * KIB
     fs.fsck()
 
 

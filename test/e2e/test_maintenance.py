@@ -8,7 +8,7 @@ import pytest
 
 from harness import disks, system
 from harness.s3 import FaultProxy
-from harness.util import (DEADLINE, KIB, MIB, disk_usage, files_below, full, has_data, wait_until,
+from harness.util import (DEADLINE, KIB, MIB, disk_usage, files_below, full, has_data, stats_below, wait_until,
                           write_in_synced_pieces, write_synced)
 
 PIECE = 16 * KIB
@@ -104,7 +104,7 @@ def test_encrypted_space_is_freed_while_only_a_tenant_is_mounted(box, cluster):
 def test_damaged_files_do_not_stop_the_service(box, cluster):
     fs = cluster.create_fs(box)
     leave_work(fs, "abcd")
-    pieces = sorted(path for path in files_below(fs.store / "objects") if path.stat().st_size < 2 * PIECE)
+    pieces = [path for path, info in stats_below(fs.store / "objects").items() if info.st_size < 2 * PIECE]
     missing, garbage, *unreadable = {path.name.split("_")[-1]: path for path in pieces}.values()
     missing.unlink()
     garbage.write_bytes(os.urandom(PIECE))

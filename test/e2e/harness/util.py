@@ -192,13 +192,18 @@ def files_below(directory):
     return sorted(path for path in paths if path.is_file() and not path.is_symlink())
 
 
-def disk_usage(directory):
-    """Returns the bytes allocated to the files below `directory`. Tolerates concurrent deletions."""
-    total = 0
+def stats_below(directory):
+    """Returns the status of each regular file below `directory`, by path. Tolerates concurrent deletions."""
+    stats = {}
     for path in files_below(directory):
         with contextlib.suppress(FileNotFoundError):
-            total += path.stat().st_blocks * 512
-    return total
+            stats[path] = path.stat()
+    return stats
+
+
+def disk_usage(directory):
+    """Returns the bytes allocated to the files below `directory`. Tolerates concurrent deletions."""
+    return sum(info.st_blocks * 512 for info in stats_below(directory).values())
 
 
 def read_log(path):
