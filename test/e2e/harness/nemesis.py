@@ -20,6 +20,7 @@ from harness.workloads import RenameStorm, Sequence
 
 RECOVERY_DEADLINE = 2 * DEADLINE
 SESSION_TIMEOUT = 30  # seconds; the default of the metaservers
+FENCE_NOTICE_DEADLINE = SESSION_TIMEOUT / 2  # A mount learns of its fence at the latest when it renews the session.
 SMALL_DISK_MIB = 256
 MAX_PARTITIONS = 12
 STORE = "s3://bucket/fs"
@@ -111,6 +112,7 @@ class Client:
         self.fenced_sequences = set()  # the names of those that ran while the mount lost operations
         self.silenced = self.interrupted = False  # what the current round has done to the mount
         self._fenced_sessions = 0  # in the whole cluster, before the current round
+        self._earlier_fences = set()  # of this mount
         self._root = None  # a descriptor of the mount point, which reports each loss
         self._had_loss = False  # since the file system was last mounted
         self._fs, self._seed, self._with_storm, self._options = fs, seed, with_storm, options
@@ -151,16 +153,28 @@ class Client:
 
     def begin_round(self):
         self.silenced = self.interrupted = False
-        self._fenced_sessions = self._count_fenced_sessions()
+        self._fenced_sessions, self._earlier_fences = self._count_fenced_sessions(), self._logged_fences()
 
     def _count_fenced_sessions(self):
         return sum(log.read_bytes().count(b"fenced a session") for log in self._fs.cluster.dir.glob("log/metaserver*.log"))
+
+    def _logged_fences(self):
+        return {line for line in self.mount.log().splitlines() if "metaserver session expired" in line}
+
+    def _was_fenced(self, expected=False):
+        """Returns whether a session of this mount has been fenced in this round. That of another client does not count."""
+        if expected or self._count_fenced_sessions() > self._fenced_sessions:
+            deadline = time.monotonic() + FENCE_NOTICE_DEADLINE
+            while self._logged_fences() <= self._earlier_fences and time.monotonic() < deadline:
+                time.sleep(0.1)
+        return not self._logged_fences() <= self._earlier_fences
 
     def _has_lost_changes(self):
         try:
             os.fsync(self._root)
         except OSError as error:
-            assert self.interrupted or (self.silenced and error.errno == errno.EIO), f"fsync on {self.name}: {error}"
+            assert self.interrupted or (self.silenced and error.errno == errno.EIO and self._was_fenced(expected=True)), \
+                f"fsync on {self.name}: {error}"
             return True
         return False
 
@@ -169,7 +183,7 @@ class Client:
         # The operations that were in flight in an interrupted or fenced mount may fail, because their outcome is unknown.
         # A fenced mount that had no unsent operations reports no loss.
         lost = self._has_lost_changes()
-        if lost or self.interrupted or (self.silenced and self._count_fenced_sessions() > self._fenced_sessions):
+        if lost or self.interrupted or (self.silenced and self._was_fenced()):
             self.stop_load()
             if self._has_lost_changes() or lost:
                 print(f"{self.name} has lost changes", flush=True)

@@ -94,7 +94,12 @@ class ClusterTest : public testing::Test {
     std::mt19937_64 random(seed + 6);
     workers.Begin();
     InjectFaults(workers, random, cluster->loop().clock().Steady() + std::chrono::seconds(Seconds()));
-    EXPECT_TRUE(AwaitOperations(workers, 500));
+    // On a slow disk, the faults continue until the workers have done enough in spite of them.
+    const SteadyTime deadline = cluster->loop().clock().Steady() + std::chrono::seconds(60);
+    while (workers.done() < 500 && cluster->loop().clock().Steady() < deadline &&
+           workers.first_violation().empty())
+      InjectFaults(workers, random, cluster->loop().clock().Steady() + std::chrono::milliseconds(1));
+    EXPECT_GE(workers.done(), 500u) << "operations must complete during the faults";
     CheckAll(workers);
     const ClientCounters& c = cluster->client().counters();
     std::printf("%llu operations, %d kills, %d stops; %llu attempts, %llu not leader, %llu timed out\n",
