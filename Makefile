@@ -4,12 +4,13 @@
 #   make demo       Build without optimization in build/quick, then demonstrate a standalone file system and a cluster.
 #   make test       Run the quick tests with that build. The last line is "N passed, N failed".
 #   make test-full  Also run the long tests, the simulators, the sanitizers and the fuzzers.
+#   make release-check  Build the artifacts and test them for many hours. It resumes, and writes one report. STEPS selects steps.
 #   make soak       Run the simulator with new seeds until it is interrupted. SOAK has arguments for scripts/soak.py.
 #   make install    Install to PREFIX (default /usr/local), with the mount(8) helpers in /sbin. Honors DESTDIR.
 #   make dist       Build the portable programs, packages, wheel and images in build/dist. ARCH is x86_64 or aarch64.
 #   make deps       Install the build dependencies. The targets above do this as needed.
 #   make python-deps  Install what `pip install .` needs to build the Python package on Debian 12.
-#   make docs       Regenerate what is derived from the code: a reference page, and the versions of the Helm charts.
+#   make docs       Regenerate what is derived from the code: two reference pages, and the versions of the Helm charts.
 #   make site       Build the documentation as a web site in build/site.
 #   make format     Format the C++ sources.
 #
@@ -24,7 +25,7 @@ export JOBS CLIENT_ONLY
 # The toolchain provides CMake and etcd if the system does not.
 export PATH := $(PATH):$(CURDIR)/build/toolchain/tools/bin
 
-.PHONY: all build demo test test-full soak install uninstall dist clean deps python-deps docs site format
+.PHONY: all build demo test test-full release-check soak install uninstall dist clean deps python-deps docs site format
 
 all: build
 
@@ -48,6 +49,10 @@ test:
 test-full:
 	@scripts/deps.sh build quick test long lint asan package kubernetes gateways full
 	@scripts/test.sh full
+
+release-check:
+	@scripts/deps.sh build quick test long lint asan package kubernetes gateways full bench
+	@scripts/release_check.py $(STEPS)
 
 # The portable build has no simulator.
 soak: override PRESET := $(subst x86_64,release,$(PRESET))
@@ -75,6 +80,7 @@ dist:
 
 docs: build
 	$(BUILD)/curvefs config --markdown > docs/reference/configuration.md
+	scripts/command_reference.py $(BUILD)/curvefs > docs/reference/commands.md
 	sed -Ei "s/^(version|appVersion): .*/\1: $$(scripts/version.sh)/" deploy/helm/*/Chart.yaml
 
 site:

@@ -84,7 +84,7 @@ class BugHunt:
 
     def __init__(self, names):
         _, historical, synthetic, *_ = BUG_LIST.read_text().split("\n## ")
-        listed = re.findall(r"^\| `(\w+)`", historical, re.M) + re.findall(r"^\| `(\w+)` \| (?:Delegations|Leases|Attributes|Quotas)", synthetic, re.M)
+        listed = re.findall(r"^\| `(\w+)`", historical, re.M) + re.findall(r"^\| `(\w+)` \| (?!Raft|MDS)", synthetic, re.M)
         if unknown := set(names) - set(re.findall(r"^\| `(\w+)`", historical + synthetic, re.M)):
             raise UsageError(f"{BUG_LIST} does not list {', '.join(sorted(unknown))}")
         self.seconds, self.found = dict.fromkeys(names or listed, 0.0), set()

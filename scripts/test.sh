@@ -16,18 +16,26 @@
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
+#   nemesis-long  the longer runs of the nemesis, except for the next one
+#   nemesis-hour  an hour of random faults in a cluster with all features
+#   checker-hour  an hour of the checker
+#   upgrade    builds the previous release, upgrades a cluster of it under load, rolls it back and enables the new formats
 #   package    runs `make dist` for both architectures, and tests the results on other distributions and under systemd
 #   portable   the quick end-to-end tests with the portable programs, and the client's unit tests for aarch64
 #   kernels    the quick end-to-end tests with only the features of Linux 4.18, and of 5.15; some also on real kernels
 #   kubernetes the CSI driver and the Helm charts, also on a real cluster
 #   gateways   the recipes for S3, NFS and SMB servers on a mount
 #   fuzz       each fuzzer for FUZZ_SECONDS seconds (default: 15)
-#   full       all of the above, which is what `make test-full` runs
+#   full       all of the above, which is what `make test-full` runs; `scripts/test.sh --list` prints these groups
 #
 # The first three groups use the preset `quick`, and the others use optimized programs. PRESET selects one preset for all.
 # With PRESET=x86_64, the end-to-end tests use the tarball and the wheel in build/dist, and the unit tests the same objects.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
+
+all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow fuzz asan tsan
+            debug portable kernels nemesis-long nemesis-hour checker-hour)
+if [ "${1:-}" = --list ]; then echo "${all_groups[*]}"; exit; fi
 
 jobs=${JOBS:-$(nproc)}
 python=${PYTHON:-/usr/bin/python3}
@@ -45,7 +53,7 @@ export TSAN_OPTIONS="log_path=$results/reports/report suppressions=$PWD/test/tsa
 client_tests=(data client vfs fuse fs library setup mount)
 
 [ $# -gt 0 ] || set -- unit e2e python
-markers="not (full or nemesis or checker or kubernetes or gateways or package)"
+markers="not (full or nemesis or checker or kubernetes or gateways or package or upgrade)"
 
 # check NAME COMMAND...: runs a command that counts as one test.
 check() {
@@ -171,12 +179,22 @@ run_group() {
     debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
       build "$default" all && run_ctest "$default" -L full
-      check "build the checker" scripts/build_checker.sh
-      run_pytest -m full -n 0
+      run_pytest -m "full and not nemesis and not checker" -n 0
       check "install the Python package" scripts/setup_python.sh full
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
       ;;
+    nemesis-long) run_pytest -m "nemesis and full" -k "not one-hour" -n 0 ;;
+    nemesis-hour) run_pytest -m "nemesis and full" -k one-hour -n 0 -rP ;;
+    checker-hour)
+      check "build the checker" scripts/build_checker.sh
+      run_pytest -m "checker and full" -n 0 -rP
+      ;;
+    upgrade)
+      check "build the previous release" scripts/build_previous.sh tarball
+      run_pytest -m upgrade -n 0
+      ;;
     package)
+      check "build the previous release" scripts/build_previous.sh
       for arch in x86_64 aarch64; do check "make dist for $arch" make dist ARCH=$arch; done
       preset=x86_64 run_pytest -m package -n 0
       ;;
@@ -197,6 +215,7 @@ run_group() {
       check "build the CSI driver and its test tools" scripts/build_csi.sh build/kubernetes driver test-tools
       check "format, vet and unit tests of the CSI driver" scripts/build_csi.sh build/kubernetes check
       check "build the images" make dist KINDS=images
+      check "build the previous release" scripts/build_previous.sh
       run_pytest -m kubernetes -n 0
       ;;
     site) check "make site" make site ;;
@@ -204,9 +223,7 @@ run_group() {
     fuzz) build fuzz fuzzers && run_ctest fuzz -R "^fuzz_" ;;
     full)
       [ "$quick" = "$default" ] || for group in unit e2e python; do quick=$default run_group "$group"; done
-      for group in lint site unit e2e python long nemesis checker soak asan tsan debug slow package portable kernels kubernetes gateways fuzz; do
-        run_group "$group"
-      done
+      for group in "${all_groups[@]}"; do run_group "$group"; done
       ;;
     *)
       echo "test.sh: unknown test group '$1'; the comment at the top of $0 lists the groups" >&2

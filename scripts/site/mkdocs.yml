@@ -3,7 +3,7 @@ docs_dir: ../../build/site-source
 site_dir: ../../build/site
 hooks: [hooks.py]
 not_in_nav: |
-  /docs/adr/0*
+  /docs/reference/release-check.md
   /deploy/
   /src/
 validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn, anchors: warn}

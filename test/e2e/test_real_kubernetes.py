@@ -12,7 +12,7 @@ import urllib.request
 import pytest
 
 from harness import system
-from harness.containers import ROOT, Namespaces, artifact, first_release, guide
+from harness.containers import ROOT, Namespaces, artifact, guide, previous_release
 from harness.kubernetes import TOOLS, CsiError, call, capability
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.sandbox import ANY_FAILURE
@@ -224,7 +224,7 @@ def cluster(installed_cluster):
 def test_charts_of_the_first_release_are_upgraded_under_a_writer(box):
     """This test comes first, so that only one Kubernetes runs at a time."""
     with system.new_network(), contextlib.ExitStack() as stack:
-        cluster = FirstReleaseCluster(box, first_release())
+        cluster = FirstReleaseCluster(box, previous_release())
         stack.callback(cluster.report)
         cluster.install()
         cluster.load_release(ROOT, f"{REGISTRY}/next")

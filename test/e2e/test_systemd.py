@@ -10,7 +10,7 @@ import time
 import pytest
 
 from harness import system
-from harness.containers import ROOT, Machine, debian_root, first_release, guide
+from harness.containers import ROOT, Machine, debian_root, guide, previous_release
 from harness.s3 import ACCESS_KEY, SECRET_KEY, start_test_server
 from harness.util import DEADLINE, MIB, retry
 
@@ -337,7 +337,7 @@ def test_writer_outlives_every_original_host_and_every_secret(empty_site):
 
 
 def test_cluster_of_the_first_release_is_upgraded_and_rolled_back_under_a_writer(empty_site, next_packages):
-    old, site = first_release(), empty_site
+    old, site = previous_release(), empty_site
     site.hosts = [Host(site.box, number).power_on() for number in (1, 2, 3)]
     files = site.hosts[-1].root / "root/site"
 

@@ -6,14 +6,11 @@ import shutil
 import signal
 from pathlib import Path
 
-import pytest
-
 from harness import system
 from harness.util import DEADLINE, require_fuse, require_programs, retry, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
 DIST = ROOT / "build/dist"  # filled by `make dist`
-_FIRST_RELEASE = os.environ.get("CURVEFS_CHECKOUT_0_1_0")  # Read before the harness clears the environment.
 
 # Runs in the new namespaces. /proc/sys and /sys are read-only, because most of their settings are machine-wide.
 _ENTER_ROOT = """
@@ -41,9 +38,10 @@ def artifact(pattern, root=ROOT):
     return path
 
 
-def first_release():
-    """Returns a checkout of version 0.1.0 in which `make dist` has run, or skips the test."""
-    return Path(_FIRST_RELEASE or pytest.skip("CURVEFS_CHECKOUT_0_1_0 is not set")).resolve()
+def previous_release():
+    """Returns a checkout of the previous release in which `make dist` has run."""
+    assert (ROOT / "build/previous/build/dist").exists(), "run scripts/build_previous.sh first"
+    return ROOT / "build/previous"
 
 
 def debian_root(box, suite, *packages):

@@ -70,8 +70,10 @@ class Mount:
         assert system.has_exited(self.pid, DEADLINE)
         self.pid = wait_until(self.serving_pid, f"{self} serves again", retry_on=OSError)
 
-    def upgrade(self):
-        self.box.curvefs("mount", "--upgrade", self.path)
+    def upgrade(self, box=None):
+        """Replaces the mount's process by one with the program of the sandbox `box`, by default its own."""
+        box = box or self.box
+        box.curvefs("mount", "--upgrade", self.path)
         previous, self.pid = self.pid, self.serving_pid()
         assert self.pid != previous
 
