@@ -8,7 +8,8 @@ import pytest
 
 from harness import golden, system
 from harness.cluster import Cluster
-from harness.filesystem import Standalone
+from harness.filesystem import FileSystem, Standalone
+from harness.hosts import Host
 from harness.sandbox import ANY_FAILURE
 from harness.util import MIB, files_below, has_data, long, read_log, require_programs, wait_until, write_synced
 
@@ -134,6 +135,25 @@ def test_cluster_is_usable(box, release):
     check_and_modify(box, fs)
     fs.fsck(*fs.mount_options)
     assert cluster.create_fs(box).info()["id"] > fs.info()["id"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES[1:])  # Version 0.1.0 had no hosts.
+def test_host_is_usable(box, release):
+    golden.unpack(box, release, "host")
+    restored = Standalone(box, "restored")
+    box.curvefs("restore", "--from", "dir:replica", "--recovery-key-file", "recovery.key", "--standalone", restored.dir)
+    golden.check(box, restored.mount(), restored=True)
+    with system.new_network():
+        host, env = Host(box, 1), {"CURVEFS_STATE_DIR": box / "state"}
+        host.curvefs("server", "start")
+        fs, fork = (FileSystem(box, [box / name], [box / name], env) for name in ("invitation", "fork.invitation"))
+        fs.mount_options = fork.mount_options = ["--data", f"dir:{box / 'golden'}"]
+        host.curvefs("fs", "token", "create", "golden", "--out", "admin.token")
+        host.curvefs("takeover", "golden", "--token-file", "admin.token", *fs.mount_options)  # Unpacking has made a copy.
+        check_and_modify(box, fs)
+        with fork.mount() as mount:
+            golden.check_fork(box, mount)
 
 
 def test_newer_cache_directory_is_refused_and_left_intact(box):

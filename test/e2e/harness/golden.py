@@ -18,9 +18,10 @@ from harness import disks, system
 from harness.bucket import Prefix
 from harness.cluster import METASERVERS, Cluster
 from harness.filesystem import Standalone
+from harness.hosts import Site
 from harness.s3 import start_test_server
 from harness.sandbox import Sandbox
-from harness.util import DEADLINE, KIB, MIB, describe_tree, files_below, fsync, opened, retry, write_synced
+from harness.util import DEADLINE, KIB, MIB, describe_tree, files_below, fsync, opened, retry, wait_until, write_synced
 from harness.volumes import image_file
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -71,6 +72,7 @@ def _fill(box, mount):
     box.curvefs("backup", "schedule", mount, "--keep", 7)
     write_synced(mount / "deleted", _pattern(9, 200 * KIB))
     box.curvefs("snapshot", "create", mount, "first")
+    box.curvefs("snapshot", "create", mount / "tree/a", "directory")
     (mount / "deleted").unlink()
 
 
@@ -82,7 +84,8 @@ def _finish(box, mount):
 
 
 def check(box, mount, restored=False):
-    """Checks a mount of a sample. One that is `restored` from a backup has no snapshots."""
+    """Checks a mount of a sample, which may have been `restored` from a backup."""
+    is_first_release = (box / "release").read_text() == "0.1.0"  # Its backups have no snapshots.
     assert describe(mount / "tree") == json.loads((box / "expected.json").read_text())
     for i, subject in enumerate([[mount / "tree"], [mount, "--user", 1001], [mount, "--group", 100]]):
         assert str(QUOTA_INODES + i) in box.curvefs("quota", "get", *subject).stdout
@@ -90,7 +93,13 @@ def check(box, mount, restored=False):
     schedule = box.json("backup", "schedule", mount)
     assert (schedule["backups"] or schedule["backup_retention_seconds"] / 3600) == 7
     assert [path.read_bytes() for path in (mount / ".trash").glob("*/*-deleted")] == [_pattern(9, 200 * KIB)]
-    assert restored or (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
+    assert (restored and is_first_release) or (mount / ".snapshots/first/deleted").read_bytes() == _pattern(9, 200 * KIB)
+    assert is_first_release or (mount / "tree/a/.snapshots/directory/packed").read_bytes() == _pattern(1, 40 * KIB)
+
+
+def check_fork(box, mount):
+    """Checks a mount of the fork in the sample "host"."""
+    assert describe(mount / "tree") == json.loads((box / "fork.json").read_text())
 
 
 def _crashed_standalone(box, *options, env=None):
@@ -204,6 +213,33 @@ def _make_cluster(box):
             *(f"cluster/{name}" for name in ("cluster.json", "master.key", "objects", *METASERVERS))]
 
 
+def _make_host(box):
+    """The directories of a host and a client, an invitation, a fork, incremental backups and a replica.
+
+    The certificates have expired by the time a test uses them.
+    """
+    site = Site(box, "--certificate-lifetime", "1m")
+    invitation = box.write("invitation", site.create_fs("golden", "--partitions", 2, "--trash", "1d"))
+    box.write("recovery.key", site.first.curvefs("fs", "recovery-key", "show", "golden").stdout)
+    site.first.curvefs("replica", "add", "golden", f"dir:{box / 'replica'}", "--keep", "7h")
+    with site.client(invitation).mount() as mount:
+        _fill(box, mount)
+        site.first.curvefs("fs", "update", "golden", "--trash", "0s")
+        box.curvefs("backup", "create", mount)
+        forked = box.write("fork.invitation", box.curvefs("fork", mount, "fork").stdout.strip())
+        with site.client(forked).mount() as fork:
+            _add_files(fork / "tree/added", 3)
+            (fork / "tree/a/packed").unlink()
+            write_synced(fork / "tree/a/large", _pattern(4, 300 * KIB))
+            box.write("fork.json", json.dumps(describe(fork / "tree"), indent=0, sort_keys=True))
+            box.curvefs("backup", "create", fork)
+        _finish(box, mount)
+        box.curvefs("backup", "create", mount)
+    wait_until(lambda: site.first.json("replica", "status", "golden")["lag_seconds"] == 0, "the replica has caught up", 300)
+    site.first.curvefs("server", "stop")
+    return ["host1", "state", "golden", "replica", "invitation", "fork.invitation", "fork.json", "recovery.key"]
+
+
 def restore_etcd(box, rows):
     """Creates the etcd directory of the cluster sample. `rows` has the keys and values in base64."""
     plan = json.loads((box / "cluster/cluster.json").read_text())
@@ -218,7 +254,7 @@ def restore_etcd(box, rows):
 
 
 SAMPLES = {"memory": _make_memory, "rocksdb": _make_rocksdb, "volume": _make_volume, "cache": _make_cache,
-           "dump": _make_dump, "bucket": _make_bucket, "cluster": _make_cluster}
+           "dump": _make_dump, "bucket": _make_bucket, "cluster": _make_cluster, "host": _make_host}
 
 
 def _cxx_enum(path, name):
@@ -266,6 +302,7 @@ def abi_lines(header):
 
 def unpack(box, release, sample):
     box.run("tar", "-xf", RELEASES / release / f"{sample}.tar.xz", "--no-same-owner", "-C", box.path)
+    box.write("release", release)
 
 
 def main(build_dir):
@@ -284,7 +321,7 @@ def main(build_dir):
             # Logs and volumes consist mostly of zeros.
             box.run("find", *paths, "-type", "f", "-size", "+1M", "-exec", "fallocate", "--dig-holes", "{}", ";", cwd=box.path)
             box.run("tar", "-cJf", output / f"{sample}.tar.xz", "--sparse", "--sort=name", "--numeric-owner",
-                    "--exclude=curvefs.log", *paths, cwd=box.path)
+                    "--exclude=curvefs.log", "--exclude=server.log", *paths, cwd=box.path)
     print(f"wrote {output.relative_to(ROOT)}")
 
 
