@@ -200,8 +200,10 @@ std::optional<BackupState> DescribeBackups(const ClusterReport& report, const pr
   BackupState state{.interval = seconds(fs.has_volume() && !of_replica ? 0 : interval_s)};
   state.snapshot = snapshot;
   if (snapshot != 0) state.age = seconds(age_s);
-  if ((of_replica && snapshot == 0) || HasChangedSince(report, fs, snapshot))
-    state.lag = seconds(snapshot != 0 ? std::min(age_s, AgeOfFirstChange(report, fs, snapshot)) : age_s);
+  if ((of_replica && snapshot == 0) || HasChangedSince(report, fs, snapshot)) {
+    if (snapshot != 0) age_s = std::min(age_s, AgeOfFirstChange(report, fs, snapshot));
+    state.lag = seconds(std::max<uint64_t>(age_s, 1));  // A lag of 0 promises that no change is missing.
+  }
   for (const proto::BackupStatus& status : root->backup_status()) {
     if (status.replica_id() == (of_replica ? fs.replica().id() : 0)) state.status = status;
   }
