@@ -1,5 +1,6 @@
-// ccache:disable, because its depend mode would not notice a change of an embedded file.
 #include "tools/console/assets.h"
+
+static_assert(sizeof(ASSET_HASH) > 1);  // This use makes ccache notice a change. See CMakeLists.txt.
 
 // Defines `name` as the content of a text file, followed by a NUL.
 #define EMBED_FILE(name, path)                                                         \
