@@ -12,6 +12,7 @@
 #include "common/base/limits.h"
 #include "common/base/mutex.h"
 #include "common/base/timed_disk.h"
+#include "common/base/wording.h"
 #include "store/object_format.h"
 #include "store/object_lru.h"
 #include "store/object_store.h"
@@ -278,8 +279,8 @@ Status DirectoryStore::Sync(std::span<const ObjectName> names) {
   {
     MutexLock lock(suspects_mu_);
     if (suspects_.size() > kMaxSuspects) {
-      return {Code::kIo,
-              fmt::format("{} objects in {} have failed to sync; check the disk", suspects_.size(), dir_)};
+      return {Code::kIo, fmt::format("{} in {} failed to sync; check the disk",
+                                     CountOf(suspects_.size(), "object"), dir_)};
     }
     if (!suspects_.empty()) {
       for (const ObjectName& name : names) {
@@ -310,7 +311,7 @@ Status DirectoryStore::Sync(std::span<const ObjectName> names) {
   MutexLock lock(suspects_mu_);
   suspects_.insert(names.begin(), names.end());
   return {result.code() == Code::kNotFound ? Code::kIo : result.code(),
-          fmt::format("failed to sync objects in {}: {}", dir_, result)};
+          fmt::format("failed to sync objects in {}: {}", dir_, ErrorText(result))};
 }
 
 Result<std::shared_ptr<const OpenObject>> DirectoryStore::Open(const ObjectName& name) {

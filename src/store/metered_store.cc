@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "common/base/format.h"
+#include "common/base/wording.h"
 #include "store/forwarding_store.h"
 
 namespace curvefs::store {
@@ -90,7 +91,7 @@ void StoreMeter::End(Kind kind, SteadyTime began, const Status& result, uint64_t
 
 void StoreMeter::RecordError(Kind kind, const Status& error, SteadyTime now) {
   const MutexLock lock(mu_);
-  errors_[kind] = error.ToString();
+  errors_[kind] = ErrorText(error);
   failed_at_[kind] = now;
 }
 

@@ -106,7 +106,7 @@ def test_frozen_or_killed_member_is_replaced_without_a_stampede(fs):
     guests = [reader(fs) for _ in range(3)]
     with system.frozen(victim.pid):
         assert all_read(guests[:2], "model", MODEL)
-        fs.cluster.wait_for_finding("cache-groups", cause="avoid it because it does not reply")
+        fs.cluster.wait_for_finding("cache-groups", cause="avoided by .* because it does not reply")
     wait_until(lambda: guests[0].counter("group_members_avoided") == 0, "the member is used again")
     victim.kill()
     assert has_data(guests[2] / "model", MODEL)
@@ -125,7 +125,7 @@ def test_restarted_member_retains_its_objects_and_repairs_damaged_ones(box, fs):
         with path.open("r+b") as file:
             file.write(b"damage")
     assert has_data(reader(fs) / "model", MODEL) and mounts[0].counter("cache_damaged") > 0
-    fs.cluster.wait_for_finding("cache-groups", cause="damaged objects")
+    fs.cluster.wait_for_finding("cache-groups", cause="damaged object")
     fs.curvefs("warmup", "--evict", guest)
     assert fs.json("warmup", "--check", guest)["cached_bytes"] == 0
 

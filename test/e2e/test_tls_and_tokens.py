@@ -91,7 +91,7 @@ def test_token_create_and_list(box, cluster_fs):
     fs, path = cluster_fs, box / "token"
     create = ["fs", "token", "create", fs.name]
     with fs.mount(), fs.mount():
-        fs.curvefs(*create, code=OPERATION_FAILED, says="mounted 2 times")
+        fs.curvefs(*create, code=OPERATION_FAILED, says="has 2 mounts")
     fs.curvefs(*create, "--subdir", "relative/path", code=USAGE_ERROR, says="from the file system's root")
     fs.curvefs(*create, "--out", path, "--comment", "the tests", says="read-write, never expires")
     fs.curvefs(*create, "--out", path, code=OPERATION_FAILED, says="File exists")

@@ -30,6 +30,7 @@
 #include "common/base/log.h"
 #include "common/base/mutex.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 
 namespace curvefs::fs {
 namespace {
@@ -157,8 +158,8 @@ class ClusterBackend final : public Backend {
     if (!options.restart) {
       const auto found = ResolveDirectory(*meta_, fs_root, session_->subdir());
       if (!found) {
-        return {found.error().code(),
-                fmt::format("the token is for the directory {}, but {}", session_->subdir(), found.error())};
+        return {found.error().code(), fmt::format("the token is for the directory {}, but {}",
+                                                  session_->subdir(), ErrorText(found.error()))};
       }
       top = *found;
     }
@@ -166,7 +167,7 @@ class ClusterBackend final : public Backend {
     meta_->SetConfined(confined());
     if (const auto inode = meta_->GetInode(top); !inode) {
       return {inode.error().code(),
-              fmt::format("cannot read the root directory of {}: {}", name(), inode.error())};
+              fmt::format("cannot read the root directory of {}: {}", name(), ErrorText(inode.error()))};
     }
     if (!read_only_) opened.ownership->Start(/*advance_now=*/true);
     ASSIGN_OR_RETURN(layout_, meta_->FetchLayout());

@@ -6,6 +6,7 @@
 #include "client/meta/mds/mds_routes.h"
 #include "client/meta/net/admin_client.h"
 #include "common/base/clock.h"
+#include "common/base/wording.h"
 #include "meta/proto/meta_methods.h"
 
 namespace curvefs::fs {
@@ -76,7 +77,7 @@ class ReplicaPoll {
     ++finished_;
     changed_.NotifyAll();
     if (!reply) {
-      error_ = {Code::kUnavailable, address.ToString() + ": " + reply.error().ToString()};
+      error_ = {Code::kUnavailable, address.ToString() + ": " + ErrorText(reply.error())};
       return;
     }
     // A metaserver may be listed under two addresses.
@@ -159,7 +160,7 @@ class ClusterGeneration final : public MetadataGeneration {
       if (locate && SteadyNow() >= deadline) {
         return Fail(Code::kUnavailable, "failed to verify that " + options_.name +
                                             " owns its data store: the metaservers are unavailable (" +
-                                            state.error().ToString() + "); see 'curvefs status'");
+                                            ErrorText(state.error()) + "); see 'curvefs status'");
       }
       SleepFor(kRetryPause);
     }

@@ -9,6 +9,7 @@
 #include "common/base/fork_guard.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "store/cache/borrowed_cache.h"
 #include "store/codec/data_key.h"
 
@@ -273,9 +274,9 @@ Result<bool> DrainUploads(store::DiskCacheStore& cache, const std::string& name,
 Status CheckNoUploadsLost(const store::DiskCacheStore* cache) {
   const uint64_t lost = cache != nullptr ? cache->stats().lost_objects : 0;
   if (lost == 0) return {};
-  return {Code::kIo, fmt::format("{} objects were lost from the write-back cache before their upload; run "
+  return {Code::kIo, fmt::format("the write-back cache has lost {} that had not been uploaded; run "
                                  "'curvefs fsck' to list the damaged files",
-                                 lost)};
+                                 CountOf(lost, "object"))};
 }
 
 Status RemoveWritebackMark(Disk& disk, const FsDir& dir) {

@@ -14,6 +14,7 @@
 #include "client/meta/walk_tree.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "store/foreign_store.h"
 
 namespace curvefs::fs {
@@ -115,7 +116,7 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
                        : ResolveDirectory(backend_->meta(), backend_->meta().root(), options.subdir);
   if (!top) {
     return {top.error().code(), fmt::format("cannot mount the directory {} of {}: {}", options.subdir,
-                                            backend_->name(), top.error())};
+                                            backend_->name(), ErrorText(top.error()))};
   }
   backend_->SetRoot(*top);
 

@@ -15,6 +15,7 @@
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
+#include "common/base/wording.h"
 #include "meta/model/owner_subject.h"
 
 namespace curvefs::fs {
@@ -69,8 +70,8 @@ Result<ControlFields> Compact(FileSystem& fs, const ControlFields& arguments, Co
                             {"requests_after", after->requests}});
   }));
   if (failed > 0)
-    return Fail(first.code(), fmt::format("{} of {} files could not be compacted; the first error was: {}",
-                                          failed, files + failed, first.message()));
+    return Fail(first.code(), fmt::format("{} of {} could not be compacted; the first error was: {}", failed,
+                                          CountOf(files + failed, "file"), ErrorText(first)));
   return ControlFields{{"files", files},
                        {"changed", changed},
                        {"objects_before", sum_before.objects},
@@ -214,7 +215,7 @@ Result<ControlFields> ProbeServers(FileSystem& fs, const ControlFields&, Control
     const CancellationScope scope(&client::MetadataTimeLimit::Expired);
     const Status s = probe();
     fields[name + "_ns"] = static_cast<uint64_t>((Clock::System().Steady() - began).count());
-    if (!s.ok()) fields[name + "_error"] = s.ToString();
+    if (!s.ok()) fields[name + "_error"] = ErrorText(s);
   };
   timed("metadata", [&] {
     if (const auto usage = fs.meta().quotas().Usage(); !usage) return usage.error();

@@ -19,6 +19,7 @@
 #include "common/base/inode_number.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/model/forks.h"
 
 namespace curvefs::fs {
@@ -196,11 +197,10 @@ Status DescribeIncompleteRollback(client::SnapshotClient& client, const Named& t
       fmt::format("roll back to the snapshot '{}' to undo it", undo.snapshot.name());
   if (CheckStillExists(client, target).code() == Code::kNotFound)
     return {Code::kNotFound, "the snapshot was deleted, so the rollback is incomplete; " + how_to_undo};
-  return {
-      cause.code(),
-      fmt::format("{}; the rollback is incomplete: {}repeat the command to finish it, or {}",
-                  cause.message().empty() ? cause.ToString() : cause.message(),
-                  IsOutOfSpace(cause.code()) ? "raise the quota or free space, and then " : "", how_to_undo)};
+  return {cause.code(),
+          fmt::format(
+              "{}; the rollback is incomplete: {}repeat the command to finish it, or {}", ErrorText(cause),
+              IsOutOfSpace(cause.code()) ? "raise the quota or free space, and then " : "", how_to_undo)};
 }
 
 // A copy retains the owner, the group and the privileges, so it must be a file that `user` could create.

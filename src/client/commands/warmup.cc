@@ -14,6 +14,7 @@
 #include "common/base/format.h"
 #include "common/base/inode_number.h"
 #include "common/base/mutex.h"
+#include "common/base/wording.h"
 #include "meta/model/extents.h"
 
 namespace curvefs::fs {
@@ -80,15 +81,15 @@ class WarmupPool {
       --totals_["cached_objects"];
       totals_["cached_bytes"] -= bytes;
       if (totals_["failed"]++ == 0)
-        failure_ = Status(Code::kNoSpace,
-                          "an object was evicted again, so the cache may be too small; see --cache-size")
-                       .ToString();
+        failure_ = {Code::kNoSpace,
+                    "an object was evicted again, so the cache may be too small; see --cache-size"};
     }
   }
   ControlFields Totals() {
     MutexLock lock(mu_);
     ControlFields fields(totals_.begin(), totals_.end());
-    fields["failure"] = failure_;
+    fields["failure"] = failure_.ok() ? "" : ErrorText(failure_);
+    fields["failure_code"] = static_cast<uint64_t>(failure_.code());
     return fields;
   }
 
@@ -126,7 +127,7 @@ class WarmupPool {
       totals_["cached_objects"] += after;
       totals_["cached_bytes"] += after ? item.bytes : 0;
       if (after && mode_ == WarmupMode::kFill) filled_.emplace_back(item.name, item.bytes);
-      if (!s.ok() && totals_["failed"]++ == 0) failure_ = s.ToString();
+      if (!s.ok() && totals_["failed"]++ == 0) failure_ = s;
       progress_.NotifyAll();
     }
   }
@@ -143,7 +144,7 @@ class WarmupPool {
   size_t busy_ CURVEFS_GUARDED_BY(mu_) = 0;
   bool stop_ CURVEFS_GUARDED_BY(mu_) = false;
   std::map<std::string, uint64_t> totals_ CURVEFS_GUARDED_BY(mu_);  // See warmup.h for the names.
-  std::string failure_ CURVEFS_GUARDED_BY(mu_);
+  Status failure_ CURVEFS_GUARDED_BY(mu_);
   std::vector<std::jthread> threads_;  // The last member, so they are joined first.
 };
 

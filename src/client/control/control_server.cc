@@ -6,6 +6,7 @@
 
 #include "common/base/format.h"
 #include "common/base/json.h"
+#include "common/base/wording.h"
 
 namespace curvefs::fs {
 namespace {
@@ -114,8 +115,7 @@ void ServeControlRequest(
   } else {
     const Status& s = result.error();
     (void)reply.Send(
-        EncodeLine("error", WireJson{{"code", static_cast<unsigned>(s.code())},
-                                     {"message", s.message().empty() ? s.ToString() : s.message()}}));
+        EncodeLine("error", WireJson{{"code", static_cast<unsigned>(s.code())}, {"message", ErrorText(s)}}));
   }
 }
 

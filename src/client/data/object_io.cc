@@ -8,6 +8,7 @@
 #include "common/base/crc32c.h"
 #include "common/base/format.h"
 #include "common/base/wait_times.h"
+#include "common/base/wording.h"
 #include "store/foreign_store.h"
 
 namespace curvefs::data {
@@ -101,7 +102,7 @@ Status ObjectIo::Put(meta::ChunkRecord* record, const BufferList& bytes) {
     // To the callers, kNotFound means that the inode was deleted and that its data may be dropped.
     digest = Fail(Code::kIo, fmt::format("failed to store object {} because its location in the data store "
                                          "does not exist: {}",
-                                         store::DirectoryStorePath(name), digest.error()));
+                                         store::DirectoryStorePath(name), ErrorText(digest.error())));
   }
   if (digest || !IsCancelled()) breaker_.Record(StatusOnly(digest));
   if (!digest) {

@@ -92,7 +92,8 @@ Status WarmCache(Context& context, const meta::Inode& top) {
                               {{"inodes", std::vector{top.id.value}}}, progress));
   const auto total = [&](const char* name) { return fs::NumberIn(totals, name); };
   const auto failure = fs::TextIn(totals, "failure");
-  if (!failure.empty() && !failure.contains(CodeName(Code::kNoSpace))) return {Code::kIo, failure};
+  if (!failure.empty() && total("failure_code") != static_cast<uint64_t>(Code::kNoSpace))
+    return {Code::kIo, failure};
   if (total("cached_objects") == total("objects")) return {};
   return {Code::kNoSpace, fmt::format("only {} of {} bytes fit into the disk cache; raise cache-size",
                                       total("cached_bytes"), total("bytes"))};

@@ -9,6 +9,7 @@
 
 #include "common/base/fork_guard.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 
 namespace curvefs::library {
 namespace {
@@ -57,7 +58,7 @@ Status Client::Reconnect() {
     // The code must not suggest that the path of the call is at fault.
     const Code code = session.error().code();
     return {code == Code::kBusy || code == Code::kNotSupported ? code : Code::kIo,
-            "cannot open a new session after fork: " + session.error().ToString()};
+            "cannot open a new session after fork: " + ErrorText(session.error())};
   }
   session_ = *std::move(session);
   std::atexit(&DisconnectAll);

@@ -9,6 +9,7 @@
 
 #include "common/base/disk.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "common/net/recovery_key.h"
 #include "common/net/token.h"
 
@@ -24,7 +25,7 @@ Result<std::string> ReadToken(const std::string& file, TokenVariable handling) {
     auto read = Disk::Posix().ReadWholeFile(file, kMaxFile);
     if (!read)
       return Fail(read.error().code() == Code::kNotFound ? Code::kInvalid : read.error().code(),
-                  "--token-file: " + read.error().ToString());
+                  "--token-file: " + ErrorText(read.error()));
     text = *std::move(read);
     struct stat st{};
     if (::stat(file.c_str(), &st) == 0 && (st.st_mode & 077) != 0)

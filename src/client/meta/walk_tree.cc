@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "common/base/format.h"
+#include "common/base/wording.h"
 
 namespace curvefs::fs {
 namespace {
@@ -46,7 +47,8 @@ Result<InodeId> ResolveDirectory(client::NamespaceClient& meta, InodeId top, std
     auto inode = meta.Lookup(top, name);
     if (inode && !inode->is_dir()) inode = Fail(Code::kNotDirectory);
     if (!inode)
-      return Fail(inode.error().code(), fmt::format("the lookup of '{}' failed: {}", name, inode.error()));
+      return Fail(inode.error().code(),
+                  fmt::format("the lookup of '{}' failed: {}", name, ErrorText(inode.error())));
     top = inode->id;
   }
   return top;

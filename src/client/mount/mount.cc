@@ -36,6 +36,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/memory.h"
+#include "common/base/wording.h"
 #include "common/config/log.h"
 #include "common/config/values.h"
 #include "common/net/http/http_service.h"
@@ -353,7 +354,7 @@ SignalWatch::Handlers SignalHandlers(const MountRequest& given, const MountReque
               [&] {
                 const Status refusal = HandOver(given, file_system, session, process);
                 LogWarning("refused an upgrade", {{"error", refusal}});
-                NotifySupervisor(process, {MessageType::kRefused, refusal.ToString()});
+                NotifySupervisor(process, {MessageType::kRefused, ErrorText(refusal)});
               }};
 }
 
@@ -578,7 +579,7 @@ Status Serve(const MountRequest& r, Readiness& readiness) {
                                       readiness));
   } else {
     std::fprintf(stderr, "curvefs mount: warning: the mount will not survive a crash or an upgrade: %s\n",
-                 shared.error().ToString().c_str());
+                 ErrorText(shared.error()).c_str());
   }
   return ServeSessions(r, process);
 }
@@ -634,7 +635,7 @@ std::optional<Status> ContinueMount() {
   if (!resumed) {
     const bool unreachable = status.code() == Code::kUnavailable || status.code() == Code::kTimedOut;
     (void)SendMessage(inherited->socket,
-                      {unreachable ? MessageType::kUnreachable : MessageType::kFailed, status.ToString()});
+                      {unreachable ? MessageType::kUnreachable : MessageType::kFailed, ErrorText(status)});
   }
   return status;
 }

@@ -21,6 +21,7 @@
 #include "client/mount/mount.h"
 #include "client/mount/mount_report.h"
 #include "client/vfs/virtual_names.h"
+#include "common/base/wording.h"
 
 namespace curvefs::mount {
 namespace {
@@ -190,7 +191,7 @@ Status Remount(const std::string& mount_point, const std::vector<std::string>& o
   const auto synced = control.Call({"remount", {}});
   if (synced) return {};
   return {synced.error().code(),
-          path + " was remounted, but its data could not be synced: " + synced.error().ToString()};
+          path + " was remounted, but its data could not be synced: " + ErrorText(synced.error())};
 }
 
 }  // namespace curvefs::mount

@@ -264,7 +264,7 @@ class Supervisor {
     child_ = ForkWithSocket(&socket_);
     if (child_ == 0) Exec(runs_next_program_ ? next_program_ : program_);
     if (child_ < 0) {
-      failure_ = {Code::kUnavailable, FromErrno(errno, "fork").ToString()};
+      failure_ = {Code::kUnavailable, FromErrno(errno, "fork").message()};
       HandleSignals();
       return;
     }
@@ -282,7 +282,7 @@ class Supervisor {
     sigset_t blocked = MountSignals();
     ::sigprocmask(SIG_SETMASK, &blocked, nullptr);
     ::fexecve(program, argv.data(), environ);
-    (void)SendMessage(socket_, {MessageType::kFailed, FromErrno(errno, "run the program").ToString(), {}});
+    (void)SendMessage(socket_, {MessageType::kFailed, FromErrno(errno, "run the program").message(), {}});
     ::_exit(1);
   }
 

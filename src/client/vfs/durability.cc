@@ -4,6 +4,7 @@
 
 #include "client/meta/request_context.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 
 namespace curvefs::vfs {
 namespace {
@@ -84,7 +85,7 @@ Status Durability::Shutdown() {
     state_.syncer.LogLosses();
     if (!stored.ok()) {
       const Status lost = CheckLossesReported();
-      return lost.ok() ? stored : Status(stored.code(), lost.message() + ": " + stored.ToString());
+      return lost.ok() ? stored : Status(stored.code(), lost.message() + ": " + ErrorText(stored));
     }
   }
   state_.syncer.Stop();

@@ -3,12 +3,13 @@
 #include <cstdio>
 
 #include "common/base/format.h"
+#include "common/base/wording.h"
 
 namespace curvefs::config {
 
 int ReportError(std::string_view command, const Status& status, int exit_code) {
-  const std::string line = fmt::format("curvefs{}{}: {}\n", command.empty() ? "" : " ", command,
-                                       status.message().empty() ? status.ToString() : status.message());
+  const std::string line =
+      fmt::format("curvefs{}{}: {}\n", command.empty() ? "" : " ", command, ErrorText(status));
   std::fputs(line.c_str(), stderr);
   return exit_code;
 }

@@ -4,6 +4,7 @@
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/toml.h"
+#include "common/base/wording.h"
 #include "common/config/config.h"
 #include "common/config/option_table.h"
 
@@ -220,7 +221,8 @@ std::vector<row::Group> MdsGroups() {
 Status ApplyConfigFile(Config* config, std::span<const Option> table, const std::string& path) {
   constexpr size_t kMaxBytes = 1 << 20;
   const auto file = Disk::Posix().ReadWholeFile(path, kMaxBytes);
-  if (!file) return {Code::kInvalid, fmt::format("cannot read the --config file: {}", file.error())};
+  if (!file)
+    return {Code::kInvalid, fmt::format("cannot read the --config file: {}", ErrorText(file.error()))};
   ASSIGN_OR_RETURN(const OptionValues values, ParseConfigFile(*file, path));
   for (const auto& [name, text] : values) {
     const Option* option = FindOption(table, name);

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "common/base/format.h"
+#include "common/base/wording.h"
 
 namespace curvefs::net {
 
@@ -133,13 +134,15 @@ void Client::Rep::OnClosed(const Status& why) {
   connection = nullptr;
   connected = false;
   dialer->Redial();
-  FailAll(false, {Code::kTimedOut, fmt::format("the connection was lost before the reply arrived: {}", why)},
-          why);
+  FailAll(
+      false,
+      {Code::kTimedOut, fmt::format("the connection was lost before the reply arrived: {}", ErrorText(why))},
+      why);
   if (events.down) events.down(why);
 }
 
 void Client::Rep::OnFailed(const Status& why) {
-  last_failure = {Code::kUnavailable, why.ToString()};
+  last_failure = {Code::kUnavailable, ErrorText(why)};
   FailAll(true, last_failure, last_failure);
   if (events.down) events.down(why);
 }

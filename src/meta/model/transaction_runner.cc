@@ -4,6 +4,8 @@
 #include <map>
 #include <set>
 
+#include "common/base/wording.h"
+
 namespace curvefs::meta {
 namespace {
 
@@ -242,7 +244,7 @@ class Runner {
         // The next client that meets the intents resolves them.
         done_ = true;
         return {Code::kTimedOut, "the outcome of a cross-partition operation is not known yet: " +
-                                     decision.error().ToString()};
+                                     ErrorText(decision.error())};
       }
       s = decision->committed ? Status() : Status(locked ? Code::kLocked : Code::kStale);
     }

@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "common/net/hello.h"
 #include "server/mds/state/state_copy.h"
 
@@ -83,7 +84,7 @@ void Mds::OnElected() {
         // This runs inside the writer, which must not be destroyed before it has returned.
         SetServing(false);
         loop_.Post(alive_.Guard([this, status] {
-          election_.StepDown("failed to write the cluster state to etcd: " + status.ToString());
+          election_.StepDown("failed to write the cluster state to etcd: " + ErrorText(status));
         }));
       }));
   writer_->Load(
@@ -101,7 +102,7 @@ void Mds::OnStateLoaded(Result<FencedStateWriter::Pairs> pairs) {
     // Another MDS, such as a newer version, may succeed. The delay prevents rapid re-elections if none does.
     return loop_.After(kStepDownAfter, alive_.Guard([this, status, election = counters_.elections_won] {
       if (election == counters_.elections_won)
-        election_.StepDown("failed to load the cluster state: " + status.ToString());
+        election_.StepDown("failed to load the cluster state: " + ErrorText(status));
     }));
   }
   // Every mount gets a full session time to reach the new leader.

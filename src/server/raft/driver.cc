@@ -121,7 +121,7 @@ void Driver::FinishPromotion(const std::vector<Progress>& progress) {
   const Index last = host_.log.Info(id())->last;
   if (!learner.active || learner.match == 0 || learner.match + host_.options.promote_lag < last) {
     return promotion.done(
-        Fail(Code::kBusy, fmt::format("learner {} has not caught up: it has {} of {} log entries; "
+        Fail(Code::kBusy, fmt::format("learner {} has not caught up: its log ends at index {} of {}; "
                                       "try again later",
                                       promotion.change.replica, learner.match, last)));
   }

@@ -9,6 +9,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/private_path.h"
+#include "common/base/wording.h"
 #include "store/object_format.h"
 
 namespace curvefs::store {
@@ -249,7 +250,7 @@ Result<bool> CacheDisk::Restore(const ObjectName& name, uint32_t digest) {
   Status s = disk_.MakeDir(ParentDirectory(path));
   if (s.ok()) s = disk_.WriteFileAtomically(path, std::string(data.view()) + MakeTrailer({data}).bytes);
   if (s.ok()) s = disk_.SyncDir(path_ + "/write");
-  if (!s.ok()) return Fail(Code::kIo, fmt::format("failed to restore {}: {}", path, s));
+  if (!s.ok()) return Fail(Code::kIo, fmt::format("failed to restore {}: {}", path, ErrorText(s)));
   (void)LinkForReading(name);  // Best effort: without the link the object is not cached after its upload.
   return true;
 }

@@ -11,6 +11,7 @@
 #include "common/base/format.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "store/object_format.h"
 
 namespace curvefs::store {
@@ -43,7 +44,7 @@ Result<std::unique_ptr<DiskCacheStore>> DiskCacheStore::Open(Disk& disk, std::un
       return Fail(opened.error().code(),
                   fmt::format("the cache directory {} cannot be used: {}; fix the problem, or remove the "
                               "directory from --cache-dir",
-                              dir, opened.error()));
+                              dir, ErrorText(opened.error())));
     }
     shards.push_back({.disk = *std::move(opened)});
   }

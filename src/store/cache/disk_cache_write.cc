@@ -8,6 +8,7 @@
 #include "common/base/injected_bug.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "store/cache/disk_cache_store.h"
 #include "store/object_format.h"
 
@@ -289,8 +290,8 @@ Status DiskCacheStore::DeleteMany(std::span<const ObjectName> names) {
   if (Status s = DeleteIdle(busy, Clock::System().Steady() + kDeleteUploadWait, &still_busy); first.ok())
     first = std::move(s);
   if (!first.ok() || still_busy.empty()) return first;
-  return {Code::kBusy, fmt::format("cannot delete {} objects while they are being uploaded; retry later",
-                                   still_busy.size())};
+  return {Code::kBusy, fmt::format("cannot delete {} being uploaded; retry later",
+                                   CountOf(still_busy.size(), "object that is", "objects that are"))};
 }
 
 // ---- Uploads
@@ -459,15 +460,14 @@ Status DiskCacheStore::Drain(const std::function<bool(uint64_t objects, uint64_t
         });
     lock.Unlock();
     if (hopeless) {
-      return {Code::kUnavailable, fmt::format("cannot upload {} objects of the write-back cache: {}; repair "
+      return {Code::kUnavailable, fmt::format("cannot upload {} of the write-back cache: {}; repair "
                                               "the disk, and mount again with the same --cache-dir",
-                                              objects, stats().disk_problem)};
+                                              CountOf(objects, "object"), stats().disk_problem)};
     }
     if (options_.upload_threads == 0 || options_.read_only || refused ||
         (keep_going && !keep_going(objects, bytes))) {
-      return {Code::kInterrupted,
-              fmt::format("{} objects ({} bytes) in the write-back cache have not been uploaded yet", objects,
-                          bytes)};
+      return {Code::kInterrupted, fmt::format("the write-back cache has not uploaded {} ({} bytes) yet",
+                                              CountOf(objects, "object"), bytes)};
     }
     lock.Lock();
     const SteadyTime report_at = Clock::System().Steady() + kProgressInterval;

@@ -10,6 +10,7 @@
 #include "common/base/cancellation.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "store/cloud/credential_providers.h"
 #include "store/cloud/http.h"
 #include "store/cloud/signer.h"
@@ -274,8 +275,8 @@ bool Client::HandleAttempt(Request* r, const Credentials& used) {
       r->exchange.took > stall * 3 / 2 && r->exchange.active > stall / 2 && r->attempts < kMaxSlowAttempts;
   if ((RetryTimeLeft(*r) > Duration(0) || r->slow) && Wait(Duration(0))) return true;
   RecordTimeout(*r);
-  r->status = {r->status.code(), fmt::format("{} (tried {} times in {})", r->status.message(), r->attempts,
-                                             FormatDuration(tried))};
+  r->status = {r->status.code(), fmt::format("{} (tried {} in {})", r->status.message(),
+                                             CountOf(r->attempts, "time"), FormatDuration(tried))};
   LogAvailability(*r, true);
   return false;
 }

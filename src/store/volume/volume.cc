@@ -18,6 +18,7 @@
 #include "common/base/json.h"
 #include "common/base/log.h"
 #include "common/base/shared_library.h"
+#include "common/base/wording.h"
 
 namespace curvefs::store {
 namespace {
@@ -210,8 +211,8 @@ Status Volume::CheckNoSignature(uint64_t size) {
     }
     auto type = FindSignature(copy);
     if (!type)
-      return Fail(Code::kIo,
-                  fmt::format("failed to check {} for an existing file system: {}", url_, type.error()));
+      return Fail(Code::kIo, fmt::format("failed to check {} for an existing file system: {}", url_,
+                                         ErrorText(type.error())));
     return type;
   };
   const Result<std::string> type = probe();

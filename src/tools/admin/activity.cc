@@ -12,6 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/proto/client_id.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/json.h"
@@ -404,7 +405,7 @@ Result<Json> MeasureLoad(Cluster& cluster, Duration interval, size_t max_rows) {
     const std::vector<const proto::FsInfo*> held = report.FileSystemsIn(copyset);
     if (earlier == nullptr || held.empty()) continue;
     const std::string fs =
-        held.size() == 1 ? held[0]->fs_name() : fmt::format("<{} file systems>", held.size());
+        held.size() == 1 ? held[0]->fs_name() : fmt::format("<{}>", CountOf(held.size(), "file system"));
     const double reads = rate(leader->load().reads(), earlier->load().reads());
     const double mutations = rate(leader->load().mutations(), earlier->load().mutations());
     if (reads + mutations == 0) continue;

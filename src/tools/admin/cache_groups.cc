@@ -5,6 +5,7 @@
 
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 
 namespace curvefs::admin {
 
@@ -42,8 +43,8 @@ std::vector<CacheGroupInfo> ListCacheGroups(const ClusterReport& report) {
   for (auto& [key, group] : groups) {
     for (CacheGroupInfo::Member& member : group.members) {
       if (const auto& reasons = complaints[{key, member.address}]; !reasons.empty())
-        member.fault = fmt::format("{} of {} clients avoid it because {}", reasons.size(), group.clients,
-                                   reasons.front());
+        member.fault = fmt::format("it is avoided by {} of {} because {}", reasons.size(),
+                                   CountOf(group.clients, "client"), reasons.front());
     }
     all.push_back(std::move(group));
   }

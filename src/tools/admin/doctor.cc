@@ -25,6 +25,7 @@
 #include "client/local_state/mount_table.h"
 #include "client/vfs/virtual_names.h"
 #include "common/base/format.h"
+#include "common/base/wording.h"
 #include "tools/admin/json.h"
 
 namespace curvefs::admin {
@@ -35,7 +36,7 @@ constexpr std::pair<std::pair<int, int>, const char*> kKernelLimits[] = {
     {{4, 20},
      "requests are limited to 128 KiB, so large transfers are slower and larger appends can interleave"},
     {{4, 20}, "copy_file_range copies the data instead of sharing it"},
-    {{5, 1}, "the kernel does not cache directory listings"},
+    {{4, 20}, "the kernel does not cache directory listings"},
     {{5, 11}, "each write costs an additional request"},
     {{5, 11}, "a write does not clear the setgid bit of a file without group execute permission"},
     {{6, 1}, "O_TMPFILE is not supported"},
@@ -244,7 +245,9 @@ void ExamineCluster(ClusterOptions options, Diagnosis* diagnosis) {
     slowest = std::max(slowest, probed.round_trip);
     offsets.push_back(probed.clock_offset);
   }
-  network.evidence = fmt::format("{} metaservers reply within {}", offsets.size(), FormatDuration(slowest));
+  network.evidence =
+      fmt::format("{} within {}", CountOf(offsets.size(), "metaserver replies", "metaservers reply"),
+                  FormatDuration(slowest));
   std::ranges::sort(offsets);
   if (const Duration skew = offsets.empty() ? Duration() : std::chrono::abs(offsets[offsets.size() / 2]);
       skew > std::chrono::seconds(2) + slowest) {
@@ -295,7 +298,7 @@ Result<std::vector<HealthCheck>> CheckMount(const std::string& mount_point) {
                                      mount_point));
   };
   ASSIGN_OR_RETURN(const fs::ControlFields reply, fs::ControlClient(mount_point).Call({"losses", {}}, add));
-  check.evidence = fmt::format("{} paths have lost changes", check.findings.size());
+  check.evidence = fmt::format("{} lost changes", CountOf(check.findings.size(), "path has", "paths have"));
   std::vector checks{check};
   if (const auto problem = fs::FieldOr<std::string>(reply, "cache_problem", ""); !problem.empty()) {
     checks.push_back({"disk-cache"});

@@ -17,6 +17,7 @@
 #include "common/base/format.h"
 #include "common/base/layout.h"
 #include "common/base/uuid.h"
+#include "common/base/wording.h"
 #include "store/codec/data_key.h"
 
 namespace curvefs::admin {
@@ -275,9 +276,8 @@ Status AddPartitions(Cluster& cluster, const proto::FsInfo& fs, uint32_t count) 
   ASSIGN_OR_RETURN(client::Routes routes, client::FindRoutes(cluster.mds(), fs.fs_id()));
   auto writable = [&] { return std::ranges::count_if(routes.partitions, &client::Routes::Partition::grows); };
   if (writable() > count) {
-    return {Code::kInvalid,
-            fmt::format("'{}' already has {} writable partitions, and partitions cannot be removed",
-                        fs.fs_name(), writable())};
+    return {Code::kInvalid, fmt::format("'{}' already has {}, and partitions cannot be removed", fs.fs_name(),
+                                        CountOf(writable(), "writable partition"))};
   }
   proto::CreatePartitionRequest request;
   request.set_fs_id(fs.fs_id());
@@ -541,7 +541,7 @@ Result<DeleteFsReport> DeleteFs(Cluster& cluster, proto::FsInfo fs, const Delete
     return Fail(s.code(),
                 fmt::format("'{}' is deleted, but some of its data may remain in {}: {}. Repeat the "
                             "command to delete the rest, or repeat it without --data to leave it there",
-                            fs.fs_name(), fs::DataStoreText(fs), s));
+                            fs.fs_name(), fs::DataStoreText(fs), ErrorText(s)));
   }
   report.objects_deleted = *deleted;
   opened.give_up();

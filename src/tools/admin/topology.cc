@@ -4,6 +4,7 @@
 #include <set>
 
 #include "common/base/format.h"
+#include "common/base/wording.h"
 
 namespace curvefs::admin {
 namespace {
@@ -155,10 +156,10 @@ Result<uint32_t> SetMetaserverRetired(Cluster& cluster, const std::string& name,
       StatusOnly(CallTopology<proto::RetireMetaserverResponse>(cluster, "RetireMetaserver", request)));
   if (const size_t zones = CountZonesWithout(topology, id); retired && zones < 3) {
     cluster.Warn(
-        fmt::format("only {} zones of the pool have other metaservers, but a copyset needs 3. Until you add "
+        fmt::format("the other metaservers of the pool are in {}, but a copyset needs 3. Until you add "
                     "a metaserver, the replicas of metaserver {} cannot move and no file system can be "
                     "created in the pool. Use --undo to return it to service",
-                    zones, id));
+                    CountOf(zones, "zone"), id));
   }
   return id;
 }

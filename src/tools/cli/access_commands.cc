@@ -129,7 +129,7 @@ void PrintKeysResult(const KeysArgs& args, bool stored) {
                     stored ? "separate S3 credentials from the MDS" : "the S3 credentials of the mounts"));
   }
   PrintResult(args.json, {{"fs", args.fs}, {"read_only", args.read_only}, {"keys", stored}},
-              fmt::format("{} mounts of '{}' {}", args.read_only ? "read-only" : "read-write", args.fs,
+              fmt::format("{} of '{}' {}", args.read_only ? "read-only mounts" : "read-write mounts", args.fs,
                           stored ? "now get their S3 credentials from the MDS"
                                  : "now need their own S3 credentials; running mounts are not affected"));
 }

@@ -119,8 +119,8 @@ Status ListCopysetsFromMds(const CopysetArgs& args) {
     std::string replicas;
     Json peers = Json::array();
     for (const auto& p : c.peer()) {
-      replicas += fmt::format("{}{} at {}{}", replicas.empty() ? "" : ", ", p.replica_id(), p.address(),
-                              p.learner() ? " (learner)" : "");
+      replicas += fmt::format("{}replica {} at {}{}", replicas.empty() ? "" : ", ", p.replica_id(),
+                              p.address(), p.learner() ? " (learner)" : "");
       peers.push_back({{"replica", p.replica_id()}, {"address", p.address()}, {"learner", p.learner()}});
     }
     const char* state = c.state() == proto::COPYSET_READY ? "ready" : "planned";

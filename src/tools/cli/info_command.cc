@@ -106,7 +106,7 @@ std::string DescribeStorage(const Json& record) {
   const uint64_t pieces = NumberField(record, "volume_extent_count");
   if (pieces == 0) return fmt::format("{} + {}", object, NumberField(record, "object_offset"));
   return fmt::format("{}{}", NumberField(record, "volume_offset"),
-                     pieces > 1 ? fmt::format(" (the first of {} pieces)", pieces) : "");
+                     pieces > 1 ? fmt::format(" (the first of {})", CountOf(pieces, "piece")) : "");
 }
 
 void PrintInode(const Json& inode) {

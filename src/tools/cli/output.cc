@@ -23,17 +23,12 @@ void PrintScreen(std::string_view text) {
 
 void PrintResult(bool json, const Json& document, std::string_view text) {
   if (json) return PrintJson(document);
-  Print("{}\n", text);
+  Print("{}{}", text, text.ends_with('\n') ? "" : "\n");
 }
 
 void PrintWarning(const std::string& text) {
   // A progress line may be showing.
   std::fprintf(stderr, "%swarning: %s\n", ::isatty(STDERR_FILENO) == 1 ? "\r\033[K" : "", text.c_str());
-}
-
-std::string CountOf(uint64_t count, std::string_view singular, std::string_view plural) {
-  if (count != 1 && !plural.empty()) return fmt::format("{} {}", count, plural);
-  return fmt::format("{} {}{}", count, singular, count == 1 ? "" : "s");
 }
 
 std::string RoundedRate(double per_second) {

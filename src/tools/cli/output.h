@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
+#include "common/base/wording.h"
 
 namespace curvefs::cli {
 
@@ -34,9 +35,6 @@ void PrintScreen(std::string_view text);
 // Prints `document` if `json` is set, and otherwise `text` and a newline.
 void PrintResult(bool json, const Json& document, std::string_view text);
 void PrintWarning(const std::string& text);
-
-// Returns, for example, "1 file" or "2 files". `plural` defaults to `singular` followed by "s".
-std::string CountOf(uint64_t count, std::string_view singular, std::string_view plural = "");
 
 // Returns, for example, "0.5", "1200" or "1.5MiB/s".
 std::string RoundedRate(double per_second);

@@ -27,12 +27,12 @@ Status RunUmount(UmountArgs args) {
     if (progress.pending_objects == 0) return;
     if (most_bytes == 0) {
       line->Clear();
-      std::fputs(
-          fmt::format("curvefs umount: waiting for uploads: {} objects, {} (to leave them for the next "
-                      "mount: kill -USR1 {})\n",
-                      progress.pending_objects, config::RoundedSize(progress.pending_bytes), progress.pid)
-              .c_str(),
-          stderr);
+      std::fputs(fmt::format("curvefs umount: waiting for uploads: {}, {} (to leave them for the next "
+                             "mount: kill -USR1 {})\n",
+                             CountOf(progress.pending_objects, "object"),
+                             config::RoundedSize(progress.pending_bytes), progress.pid)
+                     .c_str(),
+                 stderr);
       line->SetActivity("uploading");
     }
     most_bytes = std::max({most_bytes, progress.pending_bytes, uint64_t{1}});

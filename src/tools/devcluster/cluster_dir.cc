@@ -10,6 +10,7 @@
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/private_path.h"
+#include "common/base/wording.h"
 #include "common/net/authority.h"
 #include "common/net/token.h"
 #include "tools/server/host.h"
@@ -111,9 +112,10 @@ Status CheckSpecMatchesPlan(const std::string& dir, const ClusterSpec& spec, con
   if (differs(spec.etcd, plan.etcd) || differs(spec.mds, plan.mds) ||
       differs(spec.metaservers, plan.metaservers)) {
     return {Code::kInvalid,
-            fmt::format("the cluster in {} has {} etcd, {} MDS and {} metaservers, and cannot be "
+            fmt::format("the cluster in {} has {}, {} and {}, and cannot be "
                         "resized; omit the counts, or use another directory",
-                        dir, plan.etcd, plan.mds, plan.metaservers)};
+                        dir, CountOf(plan.etcd, "etcd member"), CountOf(plan.mds, "MDS server"),
+                        CountOf(plan.metaservers, "metaserver"))};
   }
   if (spec.tls && !plan.tls) {
     return {

@@ -9,6 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
+#include "common/base/wording.h"
 #include "meta/kv/scratch_memory.h"
 #include "meta/model/keys.h"
 #include "meta/model/records.h"
@@ -120,7 +121,7 @@ Status ClusterState::ReadAll(Duration min_tenure, const std::function<void()>& b
   return {Code::kUnavailable,
           fmt::format("cannot read a consistent copy of the metadata: {}; try again when all "
                       "metaservers are healthy (see 'curvefs status') or the load is lower",
-                      last)};
+                      ErrorText(last))};
 }
 
 Result<ClusterState::Copy> ClusterState::ReadCopy() {
@@ -187,11 +188,10 @@ Status ResolveTransactions(FsId fs, Timestamp now, kv::KVStore* store, std::vect
     old += now.ns - left.intent.since.ns > kReportAge.count();
   }
   if (old > 0) {
-    findings->push_back(
-        {Finding::Level::kNote, "transaction",
-         fmt::format("{} parts of cross-partition transactions were abandoned by their clients; "
-                     "any read-write mount resolves them within seconds",
-                     old)});
+    findings->push_back({Finding::Level::kNote, "transaction",
+                         fmt::format("clients have abandoned {} of cross-partition transactions; "
+                                     "any read-write mount resolves them within seconds",
+                                     CountOf(old, "part"))});
   }
   // A lock that remains now has no transaction that would release it.
   kv::WriteBatch rest;

@@ -11,6 +11,7 @@
 #include "client/features/buckets/foreign_check.h"
 #include "common/base/format.h"
 #include "common/base/mutex.h"
+#include "common/base/wording.h"
 #include "meta/model/snapshots.h"
 #include "tools/fsck/fsck_checker.h"
 
@@ -29,8 +30,8 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   const ObjectId object_id = object.name.object_id;
   if (IsInherited(object_id)) return;
   if (object.pins != object.versions) {
-    AddRepairable("snapshot-pins", "snapshots have {} extents of object id {}, but its record says {}",
-                  object.versions, object_id, object.pins);
+    AddRepairable("snapshot-pins", "snapshots have {} of object id {}, but its record says {}",
+                  CountOf(object.versions, "extent"), object_id, object.pins);
     const std::string key = meta::PinKey(fs_, object.partition, object_id);
     object.versions > 0 ? Set(key, meta::EncodePinCount(object.versions)) : Drop(key);
   }
@@ -56,9 +57,9 @@ void Checker::CheckRefs(const ObjectFacts& object) {
   if (object.uses > 0 && object.shared) expected = {object.uses, object.live};
   if (object.uses > 1 && !object.shared) expected = {object.uses, 0};
   if (object.refs == expected) return;
-  AddRepairable("reference-count",
-                "object id {} has {} references ({} live pack bytes), but its record says {} ({})", object_id,
-                object.uses, expected.live, object.refs.count, object.refs.live);
+  AddRepairable("reference-count", "object id {} has {} ({} live pack bytes), but its record says {} ({})",
+                object_id, CountOf(object.uses, "reference"), expected.live, object.refs.count,
+                object.refs.live);
   std::string key = meta::RefsKey(fs_, object.partition, object_id);
   if (expected.count > 0) {
     Set(std::move(key), meta::EncodeRefs(expected));
@@ -90,9 +91,9 @@ void Checker::CheckLoans() {
   }
   if (unused == 0) return;
   AddFinding(Level::kNote, "unused-loan",
-             fmt::format("{} extents are reserved for copies between partitions that are in progress or were "
+             fmt::format("{} reserved for copies between partitions that are in progress or were "
                          "interrupted; --repair releases them",
-                         unused));
+                         CountOf(unused, "extent is", "extents are")));
 }
 
 // The result for one object. An error without a `kind` means that the object could not be examined.
@@ -173,7 +174,7 @@ Status Checker::VerifyObjects() {
   }
   ASSIGN_OR_RETURN(const Users affected, FindAffected(bad));
   for (const Verdict& v : bad) {
-    const std::string what = v.status.message().empty() ? v.status.ToString() : v.status.message();
+    const std::string what = ErrorText(v.status);
     const auto found = affected.find(v.object->name.object_id.value);
     if (found == affected.end() && v.deep && v.object->versions == 0) {
       AddFinding(Level::kNote, "damaged-unused",
@@ -259,8 +260,8 @@ Status Checker::CheckObjects() {
   }
   if (!leaked_.empty() && !referenced_now_) {
     AddFinding(Level::kNote, "leaked-object",
-               fmt::format("{} objects are not referenced by any file, for example {}", leaked_.size(),
-                           leaked_[0].name.ToString()));
+               fmt::format("{} not referenced by any file, for example {}",
+                           CountOf(leaked_.size(), "object is", "objects are"), leaked_[0].name.ToString()));
   }
   for (auto& [object_id, object] : object_facts_) {
     object.name.object_id = ObjectId(object_id);

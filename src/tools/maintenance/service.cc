@@ -7,6 +7,7 @@
 #include "client/assembly/backup_settings.h"
 #include "common/base/log.h"
 #include "common/base/metrics.h"
+#include "common/base/wording.h"
 #include "common/net/token.h"
 
 namespace curvefs::maintenance {
@@ -212,7 +213,7 @@ Status Service::Acquire(Entry& entry, const proto::FsInfo& fs) {
 // Leaves the file system to other services and to its mounts. Returns the time until the next attempt.
 Duration Service::Decline(Entry& entry, const Status& why) {
   CloseMaintainer(entry);
-  const std::string reason = why.message().empty() ? why.ToString() : why.message();
+  const std::string reason = ErrorText(why);
   std::string name;
   {
     const MutexLock lock(mu_);

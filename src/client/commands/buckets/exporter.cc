@@ -12,6 +12,7 @@
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
+#include "common/base/wording.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
 
@@ -406,7 +407,7 @@ class Exporter {
         transfer_.Report("failed", file.key,
                          s.code() == Code::kExists
                              ? "another program has written the object; --overwrite replaces it"
-                             : s.ToString());
+                             : ErrorText(s));
       }
       return SaveCheckpointIfDue();
     };
@@ -457,7 +458,7 @@ class Exporter {
                                                  file.entry.size, stream);
       if (!piece)
         return Fail(piece.error().code() == Code::kIo ? piece.error()
-                                                      : Status(Code::kIo, piece.error().ToString()));
+                                                      : Status(Code::kIo, ErrorText(piece.error())));
       std::ranges::move(*piece, std::back_inserter(bytes));
     }
     return bytes;

@@ -14,6 +14,7 @@
 #include "common/base/hash.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
+#include "common/base/wording.h"
 #include "meta/model/acl.h"
 #include "meta/model/ops/import.h"
 #include "meta/proto/meta_methods.h"
@@ -333,7 +334,8 @@ class Importer {
     };
     const Status s = restore();
     if (s.ok() || s.code() == Code::kNotFound) return {};
-    transfer_.Report("failed", "./" + path, fmt::format("its extended attributes cannot be restored: {}", s));
+    transfer_.Report("failed", "./" + path,
+                     fmt::format("its extended attributes cannot be restored: {}", ErrorText(s)));
     return IsNoReply(s.code()) ? s : transfer_.status();
   }
 
@@ -572,7 +574,7 @@ class Importer {
   }
 
   static Status WithPath(const std::string& path, const Status& error) {
-    return {error.code(), fmt::format("failed to import './{}': {}", ToPrintable(path), error)};
+    return {error.code(), fmt::format("failed to import './{}': {}", ToPrintable(path), ErrorText(error))};
   }
 
   uint64_t ExtentsOf(const Entry& entry) const {
@@ -711,7 +713,7 @@ Result<ControlFields> CopyImportedData(FileSystem& fs, InodeId top, const PathFi
       if (IsOutOfSpace(s.code())) return s;
       if (s.ok()) transfer.Count("copied_bytes", chunk.bytes);
       if (!s.ok() && std::exchange(failed, key.first) != key.first)
-        transfer.Report("failed", chunk.path, s.ToString());
+        transfer.Report("failed", chunk.path, ErrorText(s));
     }
     batch_bytes = 0;
     return {};

@@ -8,6 +8,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/proto/shared_numbers.h"
 
 namespace curvefs::fs {
@@ -18,7 +19,7 @@ constexpr Duration kDrillInterval = std::chrono::hours(24), kDrillRetry = std::c
 constexpr Duration kUploadWait = std::chrono::seconds(20);
 
 std::string DescribeBackupError(const Status& s) {
-  return TruncatePrintable(s.message().empty() ? s.ToString() : s.message(), /*max_bytes=*/400);
+  return TruncatePrintable(ErrorText(s), /*max_bytes=*/400);
 }
 
 }  // namespace

@@ -6,6 +6,7 @@
 #include "client/data/parallel_loop.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/model/keys.h"
 
 namespace curvefs::fs {
@@ -163,8 +164,8 @@ Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets,
     }
   }
   if (const uint64_t extents = backup.missing_extents; extents > 0)
-    backup.missing = {Code::kCorrupt,
-                      fmt::format("the objects of {} extents are missing or damaged{}", extents, example)};
+    backup.missing = {Code::kCorrupt, fmt::format("the objects of {} are missing or damaged{}",
+                                                  CountOf(extents, "extent"), example)};
   return backup;
 }
 

@@ -5,6 +5,7 @@
 #include "common/base/bytes.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/printable.h"
 #include "common/net/recovery_key.h"
 
 namespace curvefs::fs {
@@ -62,7 +63,7 @@ std::string DescribeBackupProblem(const proto::SnapshotCatalog& catalog, const M
     if (!status.error().empty() &&
         behind[of_replica ? BackupService::kReplica : BackupService::kDataStore].value_or(Timestamp()).ns !=
             0)
-      return fmt::format("the last backup to {} failed: {}", where, status.error());
+      return fmt::format("the last backup to {} failed: {}", where, ToPrintable(status.error()));
   }
   return "";
 }

@@ -6,6 +6,7 @@
 
 #include "client/meta/request_context.h"
 #include "common/base/format.h"
+#include "common/base/wording.h"
 
 namespace curvefs::client {
 
@@ -56,7 +57,7 @@ Status ConsistentCut::ForAll(const std::function<Status(Member&)>& step, std::op
   }
   for (const auto& [copyset, member] : members_) {
     if (!member.status.ok())
-      return {member.status.code(), fmt::format("copyset {}: {}", copyset, member.status)};
+      return {member.status.code(), fmt::format("copyset {}: {}", copyset, ErrorText(member.status))};
   }
   return {};
 }

@@ -4,6 +4,7 @@
 
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 
 namespace curvefs::fs {
 
@@ -148,7 +149,7 @@ Status EntryCopier::CopyForeignData(const std::function<Status()>& check_cancell
     }
     if (batch.empty()) return {};
     for (const Status& s : data_.CopyForeign(batch)) {
-      if (!s.ok()) return {s.code(), fmt::format("failed to copy imported data: {}", s)};
+      if (!s.ok()) return {s.code(), fmt::format("failed to copy imported data: {}", ErrorText(s))};
     }
   }
 }

@@ -9,6 +9,7 @@
 #include "client/features/snapshots/entry_copier.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/model/ops/protection.h"
 
 namespace curvefs::fs {
@@ -94,7 +95,7 @@ class Rollback {
     // The rollback has just seen the names that it uses.
     if (s.code() == Code::kNotFound || s.code() == Code::kExists || s.code() == Code::kNotEmpty)
       return {Code::kBusy, fmt::format("{} was modified during the rollback", ToPrintable(path))};
-    return {s.code(), fmt::format("failed to restore {}: {}", ToPrintable(path), s)};
+    return {s.code(), fmt::format("failed to restore {}: {}", ToPrintable(path), ErrorText(s))};
   }
 
   // Reports a change of an entry, or with an empty name, of the attributes of `inode`.

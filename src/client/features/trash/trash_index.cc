@@ -11,6 +11,7 @@
 #include "common/base/format.h"
 #include "common/base/injected_bug.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "meta/model/acl.h"
 #include "meta/model/squash.h"
 
@@ -286,7 +287,7 @@ Status TrashIndex::Undelete(std::vector<const Entry*> chosen, const Changed& cha
     }
     if (!inode)
       return {inode.error().code(),
-              fmt::format("cannot restore {}: {}", ToPrintable(entry->path), inode.error())};
+              fmt::format("cannot restore {}: {}", ToPrintable(entry->path), ErrorText(inode.error()))};
     ++restored->entries;
     last_restored = entry->path;
     if (inode->is_dir()) first_deleted[inode->id] = entry;

@@ -11,6 +11,7 @@
 #include "client/meta/mds/invitation.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "common/net/grpc/unary_client.h"
 #include "meta/proto/mds.pb.h"
 
@@ -226,7 +227,7 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
     }
     {
       const MutexLock lock(in.mu);
-      in.servers[at].last_error = last_error.message().empty() ? last_error.ToString() : last_error.message();
+      in.servers[at].last_error = ErrorText(last_error);
       in.known = false;
       in.guess = next;
     }

@@ -1,5 +1,7 @@
 #include "client/meta/net/admin_client.h"
 
+#include "common/base/wording.h"
+
 namespace curvefs::client {
 
 Result<AdminClient> AdminClient::To(const std::string& server, const std::string& cluster,
@@ -15,7 +17,8 @@ Result<AdminClient> AdminClient::To(const std::string& server, const std::string
 }
 
 Status AdminClient::AnnotateError(const Status& status, const proto::ResponseHeader& header) const {
-  if (status.code() != Code::kNotLeader) return {status.code(), fmt::format("{}: {}", server_, status)};
+  if (status.code() != Code::kNotLeader)
+    return {status.code(), fmt::format("{}: {}", server_, ErrorText(status))};
   const std::string& leader = header.leader().address();
   return {Code::kNotLeader,
           fmt::format("{} is not the leader of the copyset; {}", server_,

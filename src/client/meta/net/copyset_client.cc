@@ -8,6 +8,7 @@
 #include "common/base/format.h"
 #include "common/base/log.h"
 #include "common/base/wait_times.h"
+#include "common/base/wording.h"
 
 namespace curvefs::client {
 namespace {
@@ -334,7 +335,7 @@ CopysetClient::CallResult CopysetClient::Call(proto::MetaCall call, const std::s
               ? Fail(RecallTimeoutError(code, awaited.ok() ? last : awaited))
               : Fail(code,
                      fmt::format("the leader of copyset {} is not responding ({}); check the metaservers",
-                                 options_.copyset, last));
+                                 options_.copyset, ErrorText(last)));
       return result;
     }
   }

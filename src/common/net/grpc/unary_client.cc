@@ -173,13 +173,13 @@ class UnaryClient::Channel {
     CloseSocket();
     fd_ = ::socket(address.ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd_ < 0 || (::connect(fd_, address.ai_addr, address.ai_addrlen) != 0 && errno != EINPROGRESS))
-      return SocketError(errno, "connect");
+      return SocketError(errno, "cannot connect");
     RETURN_IF_ERROR(Await(POLLOUT, deadline));
     int error = 0, on = 1;
     socklen_t size = sizeof error;
     ::getsockopt(fd_, SOL_SOCKET, SO_ERROR, &error, &size);
     ::setsockopt(fd_, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    return error == 0 ? Status() : SocketError(error, "connect");
+    return error == 0 ? Status() : SocketError(error, "cannot connect");
   }
 
   Status Connect(SteadyTime deadline) {

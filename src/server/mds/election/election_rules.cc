@@ -5,6 +5,7 @@
 
 #include "common/base/format.h"
 #include "common/base/injected_bug.h"
+#include "common/base/wording.h"
 
 namespace curvefs::mds {
 namespace {
@@ -63,7 +64,7 @@ ElectionRules::Effects ElectionRules::OnLeaseGranted(SteadyTime now, uint64_t ro
     if (lease) return {Effect{.kind = Kind::kRevoke, .lease = *lease, .timeout = options_.lease_time}};
     return {};
   }
-  if (!lease) return EndRound(now, lease.error().ToString());
+  if (!lease) return EndRound(now, ErrorText(lease.error()));
   lease_ = *lease;
   key_ = fmt::format("{}{:x}", options_.prefix, static_cast<uint64_t>(lease_.value));
   phase_ = Phase::kPutKey;
@@ -78,7 +79,7 @@ ElectionRules::Effects ElectionRules::OnKeyCreated(SteadyTime now, uint64_t roun
   if (IsStale(round) || phase_ != Phase::kPutKey) return {};
   if (!created) {
     // The outcome may be unknown, but the key cannot exist once its lease has been revoked.
-    return EndRound(now, created.error().ToString());
+    return EndRound(now, ErrorText(created.error()));
   }
   created_ = *created;
   phase_ = Phase::kListCandidates;
@@ -88,7 +89,7 @@ ElectionRules::Effects ElectionRules::OnKeyCreated(SteadyTime now, uint64_t roun
 ElectionRules::Effects ElectionRules::OnCandidatesListed(SteadyTime now, uint64_t round,
                                                          const Result<Listing>& listing) {
   if (IsStale(round) || phase_ != Phase::kListCandidates) return {};
-  if (!listing) return EndRound(now, listing.error().ToString());
+  if (!listing) return EndRound(now, ErrorText(listing.error()));
   const Entry* predecessor = nullptr;  // The newest key that is older than ours.
   for (const Entry& entry : listing->entries) {
     if (entry.created < created_ && (predecessor == nullptr || entry.created > predecessor->created))
@@ -118,7 +119,7 @@ ElectionRules::Effects ElectionRules::OnOwnKeyRead(SteadyTime now, uint64_t roun
                                                    const Result<std::optional<Entry>>& entry) {
   if (IsStale(round) || (phase_ != Phase::kCheck && phase_ != Phase::kLead)) return {};
   getting_ = false;
-  if (!entry) return EndRound(now, "failed to read the election key from etcd: " + entry.error().ToString());
+  if (!entry) return EndRound(now, "failed to read the election key from etcd: " + ErrorText(entry.error()));
   if (!*entry || (*entry)->created != created_)
     return EndRound(now, "the election key no longer exists in etcd");
   if ((*entry)->value != options_.name || (*entry)->lease != lease_)

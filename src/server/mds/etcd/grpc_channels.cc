@@ -77,7 +77,14 @@ bool IsLost(const grpc::Status& status) {
 }
 
 Status FromGrpc(const grpc::Status& status, Code lost) {
-  const std::string message = "etcd: " + status.error_message();
+  // gRPC puts a chain of its own in front of the reason why a connection has failed.
+  const std::string text = status.error_message();
+  const std::string message = text.starts_with("failed to connect to all addresses") &&
+                                      text.contains("Failed to connect to remote host: ")
+                                  ? "cannot connect to etcd" + text.substr(text.rfind(": "))
+                              : status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED
+                                  ? "etcd has not replied in time"
+                                  : "etcd: " + text;
   if (IsLost(status)) return {lost, message};
   switch (status.error_code()) {
     case grpc::StatusCode::OK:

@@ -60,8 +60,8 @@ Status AdmitToFamily(const State& state, OpContext& context, proto::ForkInfo* fo
                                         proto::kMaxForksPerTenant)};
   // The rest is reserved, because deleted forks count until their data is gone, and a tenant can make many.
   if (numbers.size() >= proto::kMaxForksPerFamily / (account != 0 ? 2 : 1))
-    return {Code::kNoSpace, fmt::format("the family has {} forks, including those whose data is still being "
-                                        "deleted, and accepts no more; see 'curvefs fork list'",
+    return {Code::kNoSpace, fmt::format("the file system has reached its limit of {} forks, including those "
+                                        "whose data is still being deleted; see 'curvefs fork list'",
                                         numbers.size())};
   auto number = static_cast<uint32_t>(context.random() % kMaxForkNumber) + 1;
   while (numbers.contains(number)) number = number % kMaxForkNumber + 1;

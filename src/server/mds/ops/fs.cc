@@ -6,6 +6,7 @@
 #include "common/base/layout.h"
 #include "common/base/limits.h"
 #include "common/base/uuid.h"
+#include "common/base/wording.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
 #include "server/mds/ops/operations.h"
@@ -209,9 +210,9 @@ Status CheckFsIsNew(const State& state, const std::string& name, const std::stri
 Status CheckDeletable(const State& state, const proto::FsInfo& fs) {
   constexpr size_t kMaxListed = 10;
   if (const size_t mounts = state.Count<proto::Mountpoint>(MountPrefix(fs.fs_id())); mounts > 0)
-    return {Code::kBusy, fmt::format("file system '{0}' is mounted {1} times; unmount it first ('curvefs fs "
+    return {Code::kBusy, fmt::format("file system '{0}' has {1}; unmount it first ('curvefs fs "
                                      "info {0}' lists the mounts)",
-                                     fs.fs_name(), mounts)};
+                                     fs.fs_name(), CountOf(mounts, "mount"))};
   std::string names;
   for (size_t listed = 0; const proto::FsInfo* fork : ForksOf(state, fs)) {
     if (++listed <= kMaxListed + 1)

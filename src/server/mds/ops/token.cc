@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "common/base/wording.h"
 #include "server/mds/ops/operations.h"
 
 namespace curvefs::mds {
@@ -83,11 +84,10 @@ Status CreateFsToken(StateTxn& txn, const proto::CreateFsTokenRequest& request,
               "tokens cannot be introduced in a family of forks, because the other members "
               "would expose the same files; delete the forks first"};
     if (const size_t mounts = txn.state().Count<proto::Mountpoint>(MountPrefix(id)); mounts > 0)
-      return {
-          Code::kBusy,
-          fmt::format("file system '{0}' is mounted {1} times without a token, and creating the first token "
-                      "makes tokens mandatory; unmount it first ('curvefs fs info {0}' lists the mounts)",
-                      request.fs_name(), mounts)};
+      return {Code::kBusy,
+              fmt::format("file system '{0}' has {1} without a token, and creating the first token "
+                          "makes tokens mandatory; unmount it first ('curvefs fs info {0}' lists the mounts)",
+                          request.fs_name(), CountOf(mounts, "mount"))};
     proto::FsInfo closed = *fs;
     closed.set_require_token(true);
     closed.set_require_token_pending(true);

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "common/base/metrics.h"
+#include "common/base/wording.h"
 #include "common/net/hello.h"
 
 namespace curvefs::mds {
@@ -75,7 +76,7 @@ void MdsServer::Report(proto::GetMdsReportResponse* response, std::function<void
     member->set_address(options_.invitations ? address_ : options_.etcd.endpoints[i]);
     etcd_members_[i]->Get(options_.mds.prefix, kEtcdProbeTimeout,
                           [member, left, done](const Result<std::optional<Entry>>& read) {
-                            if (!read) member->set_error(read.error().ToString());
+                            if (!read) member->set_error(ErrorText(read.error()));
                             if (--*left == 0) done();
                           });
   }

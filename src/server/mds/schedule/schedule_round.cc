@@ -7,6 +7,7 @@
 
 #include "common/base/format.h"
 #include "common/base/injected_bug.h"
+#include "common/base/wording.h"
 
 namespace curvefs::mds {
 
@@ -291,8 +292,8 @@ void Round::CheckReplicaCounts() {
       if (voters < options_.replicas && CanPromote(copyset, *learner, 0) && MaySend(copyset.leader)) {
         AddOperator({.by = Scheduler::kReplica,
                      .add = learner->replica,
-                     .reason = "promoting a leftover learner because there are only " +
-                               std::to_string(voters) + " voters"},
+                     .reason = "promoting a leftover learner because the copyset has only " +
+                               CountOf(voters, "voter")},
                     copyset);
       } else {
         Begin(Scheduler::kReplica, copyset, 0, learner->replica, 0, "removing a leftover learner");
@@ -314,12 +315,11 @@ void Round::CheckReplicaCounts() {
                           loads_[at].replicas,
                           at != copyset.leader};
       });
-      Begin(Scheduler::kReplica, copyset, 0, worst.replica, 0,
-            "there are " + std::to_string(voters) + " voters");
+      Begin(Scheduler::kReplica, copyset, 0, worst.replica, 0, "the copyset has " + CountOf(voters, "voter"));
     } else if (voters < options_.replicas) {
       const auto target = MaySend(copyset.leader) ? TargetFor(copyset, 0) : std::nullopt;
       if (target && !Begin(Scheduler::kReplica, copyset, *target, 0, 0,
-                           "there are only " + std::to_string(voters) + " voters"))
+                           "the copyset has only " + CountOf(voters, "voter")))
         return;
     } else {
       const Member* duplicate = FindZoneDuplicate(copyset);
@@ -379,8 +379,8 @@ void Round::BalanceCopysets() {
               loads_[source].replicas <= target_replicas + tolerance || !MaySend(copyset->leader))
             continue;
           if (!Begin(Scheduler::kCopyset, *copyset, *target, from->replica, 0,
-                     fmt::format("metaserver {} has {} replicas and metaserver {} has {}", source,
-                                 loads_[source].replicas, *target, target_replicas)))
+                     fmt::format("metaserver {} has {} and metaserver {} has {}", source,
+                                 CountOf(loads_[source].replicas, "replica"), *target, target_replicas)))
             return;
         }
       }
@@ -417,8 +417,8 @@ void Round::BalanceLeaders() {
       }
       if (target == 0 || loads_[source].leaders <= loads_[target].leaders + tolerance) continue;
       Begin(Scheduler::kLeader, *copyset, 0, 0, target,
-            fmt::format("metaserver {} has {} leaders and metaserver {} has {}", source,
-                        loads_[source].leaders, target, loads_[target].leaders));
+            fmt::format("metaserver {} has {} and metaserver {} has {}", source,
+                        CountOf(loads_[source].leaders, "leader"), target, loads_[target].leaders));
     }
   }
 }

@@ -5,6 +5,7 @@
 
 #include "common/base/gcm.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "meta/copyset/space.h"
 #include "meta/proto/transaction_calls.h"
 #include "server/metaserver/process/server.h"
@@ -298,7 +299,7 @@ void TransactionDriver::Cut(Origin origin, std::vector<PartitionId> partitions, 
       const auto cut = Calls(*this, origin).Cut(partitions);
       const Duration rest = std::clamp(2 * (Clock::System().Steady() - began), kMinRest, kMaxRest);
       for (const ReplyCallback& waiting : requests)
-        waiting(cut ? cut->SerializeAsString() : EncodeFailure({Code::kStale, cut.error().ToString()}));
+        waiting(cut ? cut->SerializeAsString() : EncodeFailure({Code::kStale, ErrorText(cut.error())}));
       for (Duration rested{}; rested < rest && !stopped_; rested += kMinRest) SleepFor(kMinRest);
     }
   });
