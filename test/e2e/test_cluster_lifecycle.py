@@ -111,6 +111,8 @@ def test_hosts_with_tls_admit_clients_by_invitation_and_survive_the_loss_of_one(
     cluster.kill("host2")
     box.curvefs("cp", box.write("file", "text"), invitation + "/file")
     retry(lambda: cluster.curvefs("ok-to-stop", "host3", code=1, says="etcd would be left with 1 of 3"), "an MDS leads")
+    wait_until(lambda: [(host["name"], host["state"]) for host in cluster.status().get("hosts", [])] == [
+        ("host1", "ready"), ("host2", "down"), ("host3", "ready")], "the status lists the dead host")
     cluster.curvefs("cluster", "start", cluster.dir, "mds2", code=OPERATION_FAILED, says="host2 is down")
     cluster.start("host2")
     cluster.kill("etcd2")
@@ -268,7 +270,7 @@ def test_one_metaserver_grows_to_three_under_a_writer(box, one_server):
     fs = retry(lambda: cluster.create_fs(box, "--partitions", 2, name="fs"), "the file system is created")
     cluster.wait_until_healthy()
     cluster.wait_for_finding("quorum", cause="only voter of .* since the last backup")
-    cluster.curvefs("ok-to-stop", "host1", code=1, says="0 of 1 working replicas")
+    cluster.curvefs("ok-to-stop", "host1", code=1, says="0 of 1 working replica\\b")
     with fs.mount() as mount:
         load = SyncedFiles(box, mount / "load")
         load.wait_for_progress()

@@ -11,6 +11,7 @@ import urllib.parse
 import pytest
 
 from harness import system
+from harness.cluster import Cluster
 from harness.util import MIB, require_programs, wait_until, write_synced
 
 SCREENSHOTS = os.environ.get("CURVEFS_SCREENSHOTS")
@@ -19,7 +20,8 @@ HOSTILE = '<img src=x onerror="document.title=1">'
 
 def console_of(cluster):
     """Returns the address and the token of the console that `curvefs cluster up` has started."""
-    return cluster.processes()["console"]["address"], (cluster.dir / "console.token").read_text().strip()
+    token_file = cluster.dir / ("hosts/host1" if (cluster.dir / "hosts").exists() else "") / "console.token"
+    return cluster.processes()["console"]["address"], token_file.read_text().strip()
 
 
 def request(address, method, path, **headers):
@@ -102,8 +104,8 @@ class Browser:
 
 
 @pytest.mark.long
-def test_pages_follow_the_cluster(box, private_cluster):
-    cluster, browser = private_cluster, Browser(box)
+def test_pages_follow_the_cluster(box):
+    cluster, browser = Cluster(box).up(), Browser(box)
     address, token = console_of(cluster)
     browser.driver.get(f"http://{address}/#token={token}")
     browser.wait_for("#capacity", "There is no file system yet")
@@ -134,6 +136,10 @@ def test_pages_follow_the_cluster(box, private_cluster):
     box.curvefs("backup", "create", mount)
     for text in "monday", "Lagnone", "passed", "Retention7d", "Entries1":
         browser.wait_for("#fs-retention", text)
+    box.curvefs("replica", "add", mount, f"dir:{box / 'replica'}")
+    browser.wait_for("#fs-retention", f"dir:{box / 'replica'}")
+    browser.wait_for("#fs-list td[data-label='Newest backup']", " ago")
+    browser.wait_for("#fs-list td[data-label=Replica]", "up to date")
     browser.check_page("filesystems")
     browser.click("button.tile", HOSTILE)
     browser.wait_for(".tile", "inner")
@@ -142,12 +148,17 @@ def test_pages_follow_the_cluster(box, private_cluster):
     browser.click("#theme")
     browser.click("nav a", "Topology")
     browser.wait_for("#copysets", "In sync")
-    cluster.kill("metaserver1")
+    status = cluster.json("status", "--mds", cluster.mds.split(",")[0], code=(0, 1))
+    assert [len(status[kind]) for kind in ("hosts", "mds", "etcd")] == [3, 3, 3]
+    # host1 runs the console, and the loss of the MDS leader would take longer.
+    dead, other = ("host2", "host3") if cluster.process_at(status["leader"]) == "mds3" else ("host3", "host2")
+    cluster.kill(dead)
+    browser.wait_for("#hosts tr", f"{dead}down")
     browser.wait_for("#health", "degraded")
     browser.wait_for("g.replica.down")
     browser.check_page("topology")
     browser.click("nav a", "Overview")
-    browser.wait_for("#checks [data-check=metaservers]", "unreachable")
+    browser.wait_for("#checks [data-check=metaservers]", f"on {dead} is unreachable: cannot connect to")
     assert browser.run("return [...document.querySelectorAll('.check .pill.ok')].every(e => !e.checkVisibility())")
     browser.check_page("degraded")
     browser.click("#theme")
@@ -177,6 +188,16 @@ def test_pages_follow_the_cluster(box, private_cluster):
     cluster.kill("console")
     browser.wait_for("#error", "does not reply")
     browser.check_page("unreachable")
+
+    cluster.start("console")
+    browser.driver.get(f"http://{address}/#overview")
+    browser.driver.refresh()
+    browser.wait_for("#capacity tr", f"{dead}down")
+    cluster.kill(other)
+    browser.wait_for("#checks", "cannot run without an MDS leader")
+    for row in "host2down", "host3down", "etcd unavailable":
+        browser.wait_for("#capacity tr", row)
+    browser.check_page("leaderless")
     browser.driver.quit()
 
 
@@ -198,6 +219,7 @@ def test_forks_are_shown_with_their_family(box, cluster, cluster_fs):
 
     browser.driver.get(f"http://{address}/#token={token}")
     browser.wait_for("#figures", "and 3 forks")
+    browser.wait_for("#capacity tr", "metaserver 2up")
     browser.click("nav a", "File systems")
     browser.click("#fs-list a", fs.name)
     browser.wait_for("#fork-summary", f"3 forks of {fs.name}, adding 3MiB")

@@ -8,6 +8,7 @@
 #include "common/base/disk_fullness.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "common/config/values.h"
 #include "meta/proto/client_id.h"
 #include "meta/proto/shared_numbers.h"
@@ -47,6 +48,11 @@ std::string ReplicaName(const ClusterReport& report, uint32_t copyset, uint64_t 
 
 std::string FsName(const proto::FsInfo& fs) {
   return fmt::format("file system '{}'", fs.fs_name());
+}
+
+// Returns, for example, "2 of 3 replicas".
+std::string ShareOf(size_t part, size_t total, std::string_view noun) {
+  return fmt::format("{} of {}", part, CountOf(total, noun));
 }
 
 // A server that has replied.
@@ -132,7 +138,7 @@ void CheckMds(const ClusterReport& report, HealthCheck* check) {
   for (const MdsReport& mds : report.mds) {
     up += mds.reply.has_value();
     if (!mds.reply)
-      check->Add(kWarning, "MDS " + mds.address, "it is unreachable: " + mds.reply.error().message(),
+      check->Add(kWarning, "MDS " + mds.address, "it is unreachable: " + ErrorText(mds.reply.error()),
                  "start it, and check its log");
   }
   const std::string leader = report.mds_leader();
@@ -143,31 +149,6 @@ void CheckMds(const ClusterReport& report, HealthCheck* check) {
   }
   check->evidence = fmt::format("{} of {} up, {}", up, report.mds.size(),
                                 leader.empty() ? "no leader" : "leader " + leader);
-}
-
-// The addresses in the --etcd option of the MDS servers.
-struct EtcdMembers {
-  std::set<std::string> all, working;         // A working member serves the reads of at least one MDS.
-  std::map<std::string, std::string> errors;  // For the members that some MDS cannot read from.
-};
-EtcdMembers ListEtcdMembers(const ClusterReport& report) {
-  EtcdMembers members;
-  auto& [all, working, errors] = members;
-  for (const MdsReport& mds : report.mds) {
-    if (!mds.reply) continue;
-    for (const auto& member : mds.reply->etcd()) {
-      all.insert(member.address());
-      if (member.error().empty()) working.insert(member.address());
-      if (!member.error().empty())
-        errors.try_emplace(member.address(),
-                           fmt::format("MDS {} cannot read from it: {}", mds.address, member.error()));
-    }
-  }
-  for (const proto::Host& host : report.topology.host()) {
-    if (host.role() != proto::Host::VOTER && !host.reinstalled()) continue;
-    if (all.insert(host.address()).second) errors[host.address()] = "the MDS on its host does not reply";
-  }
-  return members;
 }
 
 void CheckHosts(const ClusterReport& report, HealthCheck* check) {
@@ -200,7 +181,9 @@ void CheckHosts(const ClusterReport& report, HealthCheck* check) {
                "its hosts are in fewer than three zones, so it does not survive the loss of one",
                "add a host with another --zone, or without that option");
   } else if (std::cmp_not_equal(voters, kVoters)) {
-    check->Add(kWarning, "etcd", fmt::format("it has {} voting members instead of {}", voters, kVoters),
+    check->Add(kWarning, "etcd",
+               fmt::format("it has {} instead of {}", CountOf(static_cast<size_t>(voters), "voting member"),
+                           kVoters),
                "wait a minute; then check the logs, and that the hosts reach each other's first four ports");
   }
   if (std::ranges::any_of(hosts, [](const proto::Host& h) {
@@ -221,13 +204,13 @@ void CheckEtcd(const ClusterReport& report, HealthCheck* check) {
                                               : "start its host, or read its log");
   if (!report.heartbeats.foreign_metaserver_id().empty()) {
     check->Add(report.topology.metaserver().empty() ? kError : kWarning, "the cluster state in etcd",
-               fmt::format("the metaservers {} belong to a cluster that etcd does not know, so etcd has lost "
-                           "its data or they use the wrong MDS",
-                           fmt::join(report.heartbeats.foreign_metaserver_id(), ", ")),
+               fmt::format("etcd does not know the cluster of metaserver {}, so etcd has lost its data or "
+                           "the wrong MDS is in use",
+                           fmt::join(report.heartbeats.foreign_metaserver_id(), " and metaserver ")),
                "do not erase the metaservers; run 'curvefs restore-mds' on one of them, or correct their "
                "--mds option");
   }
-  check->evidence = fmt::format("{} of {} members serve reads", working.size(), all.size());
+  check->evidence = ShareOf(working.size(), all.size(), "member") + " can serve reads";
 }
 
 void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
@@ -249,7 +232,7 @@ void CheckMetaservers(const ClusterReport& report, HealthCheck* check) {
                  fmt::format("read its log; if it is gone, run 'curvefs topology delete metaserver {}'", id));
     } else if (!probed->second.reply) {
       check->Add(
-          kWarning, name, "it is unreachable: " + probed->second.reply.error().message(),
+          kWarning, name, "it is unreachable: " + ErrorText(probed->second.reply.error()),
           fmt::format(
               "start it; the MDS rebuilds its replicas after --offline-after, or after 'curvefs topology "
               "retire {}'",
@@ -298,9 +281,10 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
     if (2 * members.following.size() <= members.voters) {
       quorum->Add(
           kError, name,
-          members.leader == nullptr ? fmt::format("it has no leader; {} of {} replicas run",
-                                                  members.voters - members.down.size(), members.voters)
-                                    : "a majority of its replicas does not follow its leader",
+          members.leader == nullptr
+              ? fmt::format("it has no leader, with {} running",
+                            ShareOf(members.voters - members.down.size(), members.voters, "replica"))
+              : "a majority of its replicas does not follow its leader",
           members.voters == 1
               ? "start its metaserver; if that is lost permanently, see 'curvefs copyset recover "
                 "--help' if another one has a replica, or else 'curvefs restore --help'"
@@ -312,13 +296,12 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
       quorum->Add(Severity::kNotice, name, "it has two voters, and stops while either is down",
                   "add a host in a third zone");
     } else if (members.voters < kVoters) {
-      quorum->Add(kWarning, name,
-                  fmt::format("it has only {} of {} voting replicas", members.voters, kVoters),
+      quorum->Add(kWarning, name, "it has only " + ShareOf(members.voters, kVoters, "voting replica"),
                   "follow the repair with 'curvefs status --operators'");
     }
     for (const auto& [replica, cause] : members.down)
       quorum->Add(kWarning, ReplicaName(report, id, replica), cause,
-                  "restore that metaserver or wait for the repair, and stop no other one");
+                  "bring that metaserver back or wait for the repair, and stop no other one");
     for (const auto& [replica, cause] : members.lagging) {
       lag->Add(kWarning, ReplicaName(report, id, replica), cause,
                "check the network between the metaservers, and its disk and log; stop no other metaserver");
@@ -327,15 +310,15 @@ void CheckCopysets(const ClusterReport& report, Health* health, HealthCheck* quo
   for (const auto& [metaserver, count] : only_voters) {
     quorum->Add(
         Severity::kNotice, MetaserverName(report, metaserver),
-        fmt::format("it is the only voter of {} of {} copysets; their files are unavailable while it is "
+        fmt::format("it is the only voter of {}; the files there are unavailable while it is "
                     "down, and the loss of its disk can lose all changes since the last backup",
-                    count, copysets),
+                    ShareOf(count, copysets, "copyset")),
         "add hosts or metaservers, so that there are three zones; the copysets then grow while they are in "
         "use");
   }
-  quorum->evidence = fmt::format("{} copysets, {} with a leader, {} fully replicated", copysets,
+  quorum->evidence = fmt::format("{}, {} with a leader, {} fully replicated", CountOf(copysets, "copyset"),
                                  health->copysets_with_leader, health->copysets_fully_replicated);
-  lag->evidence = fmt::format("{} of {} replicas have applied their leader's log", following, voters);
+  lag->evidence = voters == 0 ? "there is no copyset" : ShareOf(following, voters, "replica") + " up to date";
 }
 
 void CheckDigests(const ClusterReport& report, HealthCheck* check) {
@@ -377,7 +360,9 @@ void CheckDigests(const ClusterReport& report, HealthCheck* check) {
       }
     }
   });
-  check->evidence = fmt::format("{} of {} replicas matched their leader in the last scrub", verified, voters);
+  check->evidence = voters == 0
+                        ? "there is no copyset"
+                        : ShareOf(verified, voters, "replica") + " matched the leader in the last scrub";
 }
 
 void CheckDisks(const ClusterReport& report, HealthCheck* check) {
@@ -420,10 +405,9 @@ void CheckConfiguration(const ClusterReport& report, HealthCheck* check) {
                              key.second == "version" ? "version" : "value"));
     }
   }
-  check->evidence = fmt::format(
-      "{} of {} settings differ",
-      std::ranges::count_if(values, [](const auto& setting) { return setting.second.size() > 1; }),
-      values.size());
+  const auto same =
+      std::ranges::count_if(values, [](const auto& setting) { return setting.second.size() == 1; });
+  check->evidence = "the servers agree on " + ShareOf(static_cast<size_t>(same), values.size(), "setting");
 }
 
 void CheckClocks(const ClusterReport& report, HealthCheck* check) {
@@ -453,7 +437,7 @@ void CheckClocks(const ClusterReport& report, HealthCheck* check) {
     compare(MountName(mount), leader->clock_offset + offset,
             leader->round_trip / 2 + (offset.count() < 0 ? kReportDelay : Duration()));
   });
-  check->evidence = fmt::format("{} of {} clocks are off", check->findings.size(), compared);
+  check->evidence = ShareOf(compared - check->findings.size(), compared, "clock") + " in sync";
 }
 
 void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
@@ -477,9 +461,10 @@ void CheckCertificates(const ClusterReport& report, HealthCheck* check) {
     examine(MountName(mount), entry.report().certificate_expires_s());
   });
   check->evidence =
-      !least_s       ? (report.topology.host().empty() ? "TLS is not in use" : "they renew themselves")
-      : *least_s < 0 ? "one has expired"
-                     : fmt::format("the first expires in {}", FormatDuration(std::chrono::seconds(*least_s)));
+      !least_s ? (report.topology.host().empty() ? "TLS is not in use" : "the certificates renew themselves")
+      : *least_s < 0 ? "a certificate has expired"
+                     : fmt::format("the first certificate expires in {}",
+                                   FormatDuration(std::chrono::seconds(*least_s)));
 }
 
 void CheckStores(const ClusterReport& report, HealthCheck* check) {
@@ -496,7 +481,10 @@ void CheckStores(const ClusterReport& report, HealthCheck* check) {
                            ToPrintable(entry.report().store_error())),
                fmt::format("run 'curvefs doctor {}' on that machine", ToPrintable(mount.mount_dir())));
   });
-  check->evidence = fmt::format("{} of {} reporting mounts have errors", check->findings.size(), reporting);
+  check->evidence = reporting == 0
+                        ? "no mount has reported"
+                        : fmt::format("{} in the reports of {}", CountOf(check->findings.size(), "error"),
+                                      CountOf(reporting, "mount"));
 }
 
 void CheckLosses(const ClusterReport& report, HealthCheck* check) {
@@ -508,14 +496,14 @@ void CheckLosses(const ClusterReport& report, HealthCheck* check) {
     const bool complete = lost.lost_paths() <= static_cast<uint64_t>(lost.lost_path_size());
     check->Add(lost.unreported_loss() ? kWarning : kNotice, MountName(mount),
                lost.lost_path().empty()
-                   ? fmt::format("it has lost unsynced changes to {} paths", lost.lost_paths())
+                   ? "it has lost unsynced changes to " + CountOf(lost.lost_paths(), "path")
                    : fmt::format("it has lost unsynced changes to {}{}",
                                  ToPrintable(fmt::to_string(fmt::join(lost.lost_path(), ", "))),
                                  complete ? "" : fmt::format(" and others, {} in all", lost.lost_paths())),
                fmt::format("run 'curvefs status {}' on that machine, and write those files again",
                            ToPrintable(mount.mount_dir())));
   });
-  check->evidence = fmt::format("{} paths have lost changes", total);
+  check->evidence = CountOf(total, "path has", "paths have") + " lost changes";
 }
 
 void CheckUploads(const ClusterReport& report, HealthCheck* check) {
@@ -526,7 +514,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
     if (entry.silent_ms() > kMountSilenceMs) {
       if (entry.report().writes_back())
         check->Add(kUnknown, MountName(mount),
-                   fmt::format("it uses write-back and has not reported for {}; {} were pending then",
+                   fmt::format("it uses write-back and has not reported for {}; it then had {} to upload",
                                FormatDuration(std::chrono::milliseconds(entry.silent_ms())),
                                config::RoundedSize(entry.report().pending_upload_bytes())),
                    "check that machine; if the mount has died, mount again with the same --cache-dir");
@@ -539,8 +527,8 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
     pending_bytes += bytes;
     if (bytes > kMaxPendingUploadBytes || (bytes > 0 && !entry.report().store_error().empty())) {
       check->Add(entry.report().store_error().empty() ? kNotice : kWarning, MountName(mount),
-                 fmt::format("{} exist only on its cache disk", config::RoundedSize(bytes)),
-                 "keep that machine running until they are uploaded");
+                 fmt::format("its cache disk has the only copy of {}", config::RoundedSize(bytes)),
+                 "keep that machine running until the upload is complete");
     }
   });
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
@@ -560,7 +548,7 @@ void CheckUploads(const ClusterReport& report, HealthCheck* check) {
               fs.fs_name(), ToPrintable(cache.id())));
     }
   }
-  check->evidence = fmt::format("{} wait for upload in running mounts", config::RoundedSize(pending_bytes));
+  check->evidence = fmt::format("the running mounts have {} to upload", config::RoundedSize(pending_bytes));
 }
 
 void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
@@ -578,7 +566,7 @@ void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
       const std::string subject =
           fmt::format("the member {} ({}) of {}", member.address, member.location, name);
       if (member.damaged_objects > 0)
-        check->Add(kNotice, subject, fmt::format("it has dropped {} damaged objects", member.damaged_objects),
+        check->Add(kNotice, subject, "it has dropped " + CountOf(member.damaged_objects, "damaged object"),
                    "check its cache disk");
       if (member.fault.empty()) continue;
       ++faulty;
@@ -587,7 +575,9 @@ void CheckCacheGroups(const ClusterReport& report, HealthCheck* check) {
                  "meanwhile");
     }
   }
-  check->evidence = fmt::format("groups: {}, members: {}, faulty: {}", groups.size(), members, faulty);
+  check->evidence = groups.empty() ? "there is no cache group"
+                                   : fmt::format("{}, {} working", CountOf(groups.size(), "group"),
+                                                 ShareOf(members - faulty, members, "member"));
 }
 
 void CheckRecoveryKey(const proto::FsInfo& fs, const proto::FsUsage& usage, HealthCheck* check) {
@@ -673,7 +663,10 @@ void CheckBackupStores(const ClusterReport& report, bool of_replica, HealthCheck
         (of_replica ? "" : fmt::format("run 'curvefs backup create {}'; ", FsArgument(fs))) +
             WhoFollowsSchedules(fs));
   }
-  check->evidence = fmt::format("file systems: {}, largest lag: {}", count, FormatDuration(largest_lag));
+  check->evidence =
+      count == 0
+          ? fmt::format("no file system has {}", of_replica ? "a replica" : "automatic backups")
+          : fmt::format("{}, at most {} behind", CountOf(count, "file system"), FormatDuration(largest_lag));
 }
 
 void CheckBackups(const ClusterReport& report, HealthCheck* check) {
@@ -710,7 +703,8 @@ void CheckSnapshots(const ClusterReport& report, HealthCheck* check) {
                  WhoFollowsSchedules(*fs));
     }
   });
-  check->evidence = fmt::format("{} of {} schedules are overdue", check->findings.size(), scheduled);
+  check->evidence = scheduled == 0 ? "there is no schedule"
+                                   : ShareOf(check->findings.size(), scheduled, "schedule") + " overdue";
 }
 
 void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
@@ -740,8 +734,9 @@ void CheckHoldings(const ClusterReport& report, HealthCheck* check) {
     examine(usage.oldest_pin_ms(), kStuckPinMs, "a client has pinned a view of the metadata",
             "stop the fsck, gc or dump that uses it, or revoke its token");
   });
-  check->evidence = fmt::format("the oldest transaction, recall or pin is {} old",
-                                FormatDuration(std::chrono::milliseconds(oldest_ms)));
+  check->evidence = oldest_ms == 0 ? "no transaction, recall or pin is pending"
+                                   : fmt::format("the oldest transaction, recall or pin is {} old",
+                                                 FormatDuration(std::chrono::milliseconds(oldest_ms)));
 }
 
 void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directory, HealthCheck* check) {
@@ -753,7 +748,7 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
     if (limit == 0 || static_cast<double>(used) < kNearlyFull * static_cast<double>(limit)) return;
     check->Add(kWarning, name(),
                bytes ? fmt::format("it uses {} of {}", config::RoundedSize(used), config::RoundedSize(limit))
-                     : fmt::format("it uses {} of {} inodes", used, limit),
+                     : "it uses " + ShareOf(used, limit, "inode"),
                fmt::format("delete files, or {}", action));
   };
   for (const proto::FsInfo& fs : report.file_systems.fs()) {
@@ -782,7 +777,8 @@ void CheckQuotas(const ClusterReport& report, const DirectoryNamer& name_directo
       examine(name, quota.used().files() + quota.used().subdirs(), quota.inodes(), false, action);
     }
   });
-  check->evidence = fmt::format("{} of {} limits are nearly reached", check->findings.size(), limits);
+  check->evidence = limits == 0 ? "there is no limit"
+                                : ShareOf(check->findings.size(), limits, "limit") + " nearly reached";
 }
 
 void CheckFileSystems(const ClusterReport& report, HealthCheck* check) {
@@ -847,7 +843,7 @@ std::string HealthCheck::Summary() const {
   const auto problems =
       std::ranges::count_if(findings, [](const Finding& f) { return f.severity > kNotice; });
   if (problems == 0) return evidence;
-  return fmt::format("{} problem{}; {}", problems, problems == 1 ? "" : "s", evidence);
+  return fmt::format("{}; {}", CountOf(static_cast<size_t>(problems), "problem"), evidence);
 }
 
 Severity HealthCheck::severity() const {
@@ -941,8 +937,8 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
   const auto etcd_left = static_cast<size_t>(std::ranges::count_if(
       etcd.working, [&](const std::string& member) { return !etcd_members.contains(member); }));
   if (!etcd_members.empty() && 2 * etcd_left <= etcd.all.size()) {
-    verdict.obstacles.push_back(fmt::format(
-        "etcd would be left with {} of {} working members, which stops the MDS", etcd_left, etcd.all.size()));
+    verdict.obstacles.push_back(fmt::format("etcd would be left with {}, which stops the MDS",
+                                            ShareOf(etcd_left, etcd.all.size(), "working member")));
   }
   if (std::ranges::none_of(
           report.mds, [&](const MdsReport& mds) { return mds.reply && !mds_servers.contains(mds.address); }))
@@ -963,8 +959,8 @@ Result<StopVerdict> EvaluateStop(const ClusterReport& report, const std::vector<
     if (2 * left > members.voters) return;
     std::string obstacle = members.leader == nullptr
                                ? fmt::format("copyset {} has no leader", copyset.copyset_id())
-                               : fmt::format("copyset {} would be left with {} of {} working replicas",
-                                             copyset.copyset_id(), left, members.voters);
+                               : fmt::format("copyset {} would be left with {}", copyset.copyset_id(),
+                                             ShareOf(left, members.voters, "working replica"));
     for (const auto* unusable : {&members.down, &members.lagging}) {
       for (const auto& [replica, cause] : *unusable)
         obstacle +=

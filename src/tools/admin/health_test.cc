@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "tools/admin/doctor.h"
+#include "tools/admin/json.h"
 
 namespace curvefs::admin {
 namespace {
@@ -99,6 +100,22 @@ TEST_F(HealthTest, DegradedUntilMajorityIsLost) {
   EXPECT_EQ(Summary(), "degraded metaservers quorum");
   Replica(3).set_failure(proto::IO);
   EXPECT_EQ(Summary(), "broken metaservers quorum");
+}
+
+TEST_F(HealthTest, HostIsDownWhenNoneOfItsServersReplies) {
+  proto::Host* host = report_.topology.add_host();
+  host->set_name("b");
+  host->set_address("b:1");
+  proto::Server* server = report_.topology.add_server();
+  server->set_server_id(2);
+  server->set_host_name("b");
+  report_.topology.mutable_metaserver(1)->set_server_id(2);
+  const auto state = [&] { return StatusToJson(report_, {})["hosts"][0]["state"].get<std::string>(); };
+  EXPECT_EQ(state(), "ready");
+  report_.metaservers.at(2).reply = Fail(Code::kTimedOut);
+  EXPECT_EQ(state(), "degraded");
+  report_.mds[1].reply = Fail(Code::kTimedOut);
+  EXPECT_EQ(state(), "down");
 }
 
 TEST_F(HealthTest, ReplicaLagsIfBehindOrDisconnected) {

@@ -2,9 +2,11 @@
 
 #include <algorithm>
 
+#include "client/assembly/backup_settings.h"
 #include "client/assembly/cluster_data.h"
 #include "common/base/format.h"
 #include "tools/admin/cache_groups.h"
+#include "tools/admin/replicas.h"
 
 namespace curvefs::admin {
 namespace {
@@ -32,6 +34,49 @@ Json MetaserverToJson(const ClusterReport& report, const proto::Metaserver& m) {
   return json;
 }
 
+// `status` must have "mds", "etcd" and "metaservers". The MDS needs some seconds to notice that a host is
+// silent, so a host also counts as down if none of its servers replies.
+Json HostToJson(const proto::Host& host, const Json& status) {
+  Json metaservers = Json::array();
+  size_t servers = 0, up = 0;
+  const auto count = [&](const Json& server) {
+    ++servers;
+    up += server["answers"].get<bool>();
+  };
+  for (const char* kind : {"mds", "etcd"}) {
+    for (const Json& server : status[kind]) {
+      if (server["address"] == host.address()) count(server);
+    }
+  }
+  for (const Json& metaserver : status["metaservers"]) {
+    if (metaserver["host"] != host.name()) continue;
+    metaservers.push_back(metaserver["id"]);
+    if (metaserver["address"] != "") count(metaserver);  // An earlier installation has none.
+  }
+  const bool ready = up == servers && (host.report().ready() || !host.report().heard());
+  const char* state = host.leaving()                                       ? "leaving"
+                      : host.report().silent() || (servers > 0 && up == 0) ? "down"
+                      : servers == 0                                       ? "starting"
+                      : ready                                              ? "ready"
+                                                                           : "degraded";
+  return {{"name", host.name()},
+          {"address", host.address()},
+          {"zone", host.zone()},
+          {"state", state},
+          {"metaservers", std::move(metaservers)}};
+}
+
+Json EtcdToJson(const ClusterReport& report) {
+  const auto [all, working, errors] = ListEtcdMembers(report);
+  Json json = Json::array();
+  for (const std::string& address : all) {
+    json.push_back({{"address", address},
+                    {"answers", working.contains(address)},
+                    {"error", errors.contains(address) ? Json(errors.at(address)) : Json()}});
+  }
+  return json;
+}
+
 Json ForkToJson(const proto::FsInfo& fs) {
   const proto::ForkInfo& fork = fs.fork();
   const auto time = [](int64_t s) { return s != 0 ? Json(JsonTime({s * 1'000'000'000})) : Json(); };
@@ -51,6 +96,13 @@ Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
       {"capacity", fs.capacity()}, {"inodes", fs.inodes()},    {"volume_bytes", fs.volume().volume_size()},
       {"used_bytes", nullptr},     {"used_inodes", nullptr},   {"require_token", fs.require_token()}};
   if (fs.has_fork()) json["fork"] = ForkToJson(fs);
+  if (const auto state = DescribeBackups(report, fs, /*of_replica=*/false))
+    json["backup"] = BackupStateToJson(*state);
+  if (fs.has_replica()) {
+    const auto state = DescribeBackups(report, fs, /*of_replica=*/true);
+    json["replica"] = state ? BackupStateToJson(*state) : Json::object();
+    json["replica"]["url"] = fs::ReplicaUrl(fs.replica());
+  }
   // The counters of a fork include what it does not show of its origin.
   if (const auto usage = report.UsageOf(fs.fs_id()); usage && !fs.has_fork()) {
     json["used_bytes"] = usage->bytes();
@@ -140,6 +192,9 @@ Json StatusToJson(const ClusterReport& report, const Health& health) {
     if (!fs.has_fork() || fs.state() != proto::FS_DELETING)
       json["file_systems"].push_back(FileSystemToJson(report, fs));
   }
+  json["etcd"] = EtcdToJson(report);
+  json["hosts"] = Json::array();
+  for (const proto::Host& host : report.topology.host()) json["hosts"].push_back(HostToJson(host, json));
   json["cache_groups"] = Json::array();
   for (const CacheGroupInfo& group : ListCacheGroups(report))
     json["cache_groups"].push_back(CacheGroupToJson(group));

@@ -8,6 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/format.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "tools/admin/file_systems.h"
 #include "tools/admin/topology.h"
 
@@ -32,8 +33,14 @@ void TimeProbe(Probed<Response>* probed, const Call& call) {
         Duration(probed->reply->server().wall_time_ns() - sent.ns) - probed->round_trip / 2;
 }
 
-std::vector<MdsReport> ProbeMdsServers(Cluster& cluster) {
-  const std::vector<client::MdsProbe> probes = cluster.mds().Probe();
+std::vector<MdsReport> ProbeMdsServers(Cluster& cluster, const proto::ListTopologyResponse& topology) {
+  std::vector<client::MdsProbe> probes = cluster.mds().Probe();
+  // --mds may name only some of the hosts.
+  for (const proto::Host& host : topology.host()) {
+    if (host.role() == proto::Host::VOTER &&
+        !std::ranges::count(probes, host.address(), &client::MdsProbe::address))
+      probes.push_back({.address = host.address()});
+  }
   std::vector<MdsReport> reports(probes.size());
   ForEachInParallel(probes.size(), [&](size_t i) {
     reports[i].address = probes[i].address;
@@ -50,35 +57,6 @@ std::vector<MdsReport> ProbeMdsServers(Cluster& cluster) {
     });
   });
   return reports;
-}
-
-// Does not probe a metaserver again that has failed to reply.
-void ProbeMetaservers(const Cluster& cluster, ClusterReport* report) {
-  std::vector<std::pair<std::string, Probed<proto::ListCopysetsResponse>*>> targets;
-  for (const proto::Metaserver& metaserver : report->topology.metaserver()) {
-    const auto [entry, is_new] = report->metaservers.try_emplace(metaserver.metaserver_id());
-    if (!metaserver.address().empty() && (is_new || entry->second.reply))
-      targets.emplace_back(metaserver.address(), &entry->second);
-  }
-  proto::ListCopysetsRequest request;
-  request.set_with_report(true);
-  ForEachInParallel(targets.size(), [&](size_t i) {
-    TimeProbe(targets[i].second, [&] {
-      return CallMetaserver<proto::ListCopysetsResponse>(cluster, targets[i].first, client::AdminCall::kList,
-                                                         request);
-    });
-  });
-  for (auto& [id, probed] : report->metaservers) {
-    if (probed.reply && probed.reply->metaserver_id() != id)
-      probed.reply = Fail(Code::kExists,
-                          fmt::format("metaserver {} replies at its address", probed.reply->metaserver_id()));
-    if (probed.reply)
-      std::ranges::sort(*probed.reply->mutable_status(), {}, &proto::CopysetStatus::copyset_id);
-  }
-  for (const proto::Copyset& copyset : report->copysets.copyset()) {
-    if (const auto* leader = report->FindLeader(copyset))
-      report->committed.try_emplace(copyset.copyset_id(), leader->commit());
-  }
 }
 
 // Probes the metaservers until every copyset has shown that it works, or the time is up.
@@ -167,8 +145,9 @@ std::string ClusterReport::DescribeLag(const proto::CopysetStatus& replica,
   std::vector<std::string> causes;
   if (const auto target = committed.find(leader.copyset_id());
       target != committed.end() && replica.applied() < target->second)
-    causes.push_back(fmt::format("it is {} log entries behind the leader",
-                                 std::max(leader.commit(), target->second) - replica.applied()));
+    causes.push_back(fmt::format(
+        "it is {} behind the leader",
+        CountOf(std::max(leader.commit(), target->second) - replica.applied(), "log entry", "log entries")));
   if (misses(replica, leader) || misses(leader, replica)) {
     causes.push_back(
         fmt::format("it has no working connection to the leader at {}", AddressOf(leader.replica_id())));
@@ -228,6 +207,54 @@ std::optional<proto::FsUsage> ClusterReport::UsageOf(uint32_t fs) const {
   return sum;
 }
 
+void ProbeMetaservers(const Cluster& cluster, ClusterReport* report) {
+  std::vector<std::pair<std::string, Probed<proto::ListCopysetsResponse>*>> targets;
+  for (const proto::Metaserver& metaserver : report->topology.metaserver()) {
+    const auto [entry, is_new] = report->metaservers.try_emplace(metaserver.metaserver_id());
+    if (!metaserver.address().empty() && (is_new || entry->second.reply))
+      targets.emplace_back(metaserver.address(), &entry->second);
+  }
+  proto::ListCopysetsRequest request;
+  request.set_with_report(true);
+  ForEachInParallel(targets.size(), [&](size_t i) {
+    TimeProbe(targets[i].second, [&] {
+      return CallMetaserver<proto::ListCopysetsResponse>(cluster, targets[i].first, client::AdminCall::kList,
+                                                         request);
+    });
+  });
+  for (auto& [id, probed] : report->metaservers) {
+    if (probed.reply && probed.reply->metaserver_id() != id)
+      probed.reply = Fail(Code::kExists,
+                          fmt::format("metaserver {} replies at its address", probed.reply->metaserver_id()));
+    if (probed.reply)
+      std::ranges::sort(*probed.reply->mutable_status(), {}, &proto::CopysetStatus::copyset_id);
+  }
+  for (const proto::Copyset& copyset : report->copysets.copyset()) {
+    if (const auto* leader = report->FindLeader(copyset))
+      report->committed.try_emplace(copyset.copyset_id(), leader->commit());
+  }
+}
+
+EtcdMembers ListEtcdMembers(const ClusterReport& report) {
+  EtcdMembers members;
+  auto& [all, working, errors] = members;
+  for (const MdsReport& mds : report.mds) {
+    if (!mds.reply) continue;
+    for (const auto& member : mds.reply->etcd()) {
+      all.insert(member.address());
+      if (member.error().empty()) working.insert(member.address());
+      if (!member.error().empty())
+        errors.try_emplace(member.address(), fmt::format("MDS {} cannot read from it: {}", mds.address,
+                                                         ToPrintable(member.error())));
+    }
+  }
+  for (const proto::Host& host : report.topology.host()) {
+    if (host.role() != proto::Host::VOTER && !host.reinstalled()) continue;
+    if (all.insert(host.address()).second) errors[host.address()] = "the MDS on its host does not reply";
+  }
+  return members;
+}
+
 Result<ClusterReport> CollectClusterReport(Cluster& cluster, Verification verification) {
   ClusterReport report;
   const Status listed = [&]() -> Status {
@@ -244,7 +271,7 @@ Result<ClusterReport> CollectClusterReport(Cluster& cluster, Verification verifi
   if (!listed.ok()) report = {};
   report.time = Clock::System().Wall();
   // The calls above have waited for a leader, so they come before the probes of the individual MDS servers.
-  report.mds = ProbeMdsServers(cluster);
+  report.mds = ProbeMdsServers(cluster, report.topology);
   if (!listed.ok()) {
     for (MdsReport& mds : report.mds) mds.leads = false;
     if (std::ranges::none_of(report.mds, [](const MdsReport& mds) { return mds.reply.has_value(); }))

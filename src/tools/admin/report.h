@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -65,6 +66,13 @@ struct ClusterReport {
   std::map<uint64_t, uint64_t> committed;
 };
 
+// The addresses in the --etcd option of the MDS servers.
+struct EtcdMembers {
+  std::set<std::string> all, working;         // A working member serves the reads of at least one MDS.
+  std::map<std::string, std::string> errors;  // For the members that some MDS cannot read from.
+};
+EtcdMembers ListEtcdMembers(const ClusterReport& report);
+
 inline constexpr uint64_t kMountSilenceMs = 6'000;  // A mount with a disk cache reports every two seconds.
 
 std::string MountName(const proto::Mountpoint& mount);
@@ -89,6 +97,9 @@ enum class Verification {
 // Queries every MDS and every metaserver. Waits for an MDS leader until the cluster's timeout, and returns a
 // partial report if there is none. Fails if no MDS is reachable.
 Result<ClusterReport> CollectClusterReport(Cluster& cluster, Verification verification);
+
+// Probes the metaservers in `report->topology`, except those that have already failed to reply.
+void ProbeMetaservers(const Cluster& cluster, ClusterReport* report);
 
 inline constexpr Duration kServerProbeTimeout = std::chrono::seconds(3);
 // Calls f(0) to f(count - 1) on several threads.

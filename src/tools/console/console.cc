@@ -7,8 +7,10 @@
 #include "client/features/snapshots/snapshots.h"
 #include "common/base/log.h"
 #include "common/base/printable.h"
+#include "common/base/wording.h"
 #include "common/config/values.h"
 #include "tools/admin/replicas.h"
+#include "tools/admin/topology.h"
 #include "tools/console/assets.h"
 
 namespace curvefs::console {
@@ -149,7 +151,7 @@ net::HttpResponse Console::Serve(const net::HttpRequest& request) {
     response = {result                                        ? 200
                 : allowed.ok() && code == Code::kAccessDenied ? 503
                                                               : HttpStatusOf(code),
-                (result ? *result : Json{{"error", result.error().message()}})
+                (result ? *result : Json{{"error", ErrorText(result.error())}})
                     .dump(-1, ' ', false, Json::error_handler_t::replace),
                 "application/json"};
   } else if (const auto asset = FindAsset(request.path)) {
@@ -205,6 +207,7 @@ void Console::ExtendHistory() {
   history_task_.Schedule();
   const auto load = admin::SumMountRates(cluster_);
   if (!load) return;
+  if (auto topology = admin::ListTopology(cluster_)) RememberTopology(*std::move(topology));
   const MutexLock lock(history_mu_);
   history_.push_back({{"time", JsonTime(Clock::System().Wall())},
                       {"operations", load->operations_per_second()},
@@ -212,6 +215,12 @@ void Console::ExtendHistory() {
                       {"written", load->written_bytes_per_second()},
                       {"latency_us", load->mean_latency_us()}});
   if (history_.size() > kHistoryPoints) history_.pop_front();
+}
+
+void Console::RememberTopology(proto::ListTopologyResponse topology) {
+  for (proto::Host& host : *topology.mutable_host()) host.clear_report();  // It would be outdated.
+  const MutexLock lock(history_mu_);
+  topology_ = std::move(topology);
 }
 
 Result<Console::SamplePtr> Console::RecentSample() {
@@ -226,7 +235,16 @@ Result<Console::SamplePtr> Console::RecentSample() {
 Result<Console::SamplePtr> Console::TakeSample() {
   const auto sample = std::make_shared<Sample>();
   ASSIGN_OR_RETURN(sample->report, admin::CollectClusterReport(cluster_, admin::Verification::kReplicas));
-  const admin::ClusterReport& report = sample->report;
+  admin::ClusterReport& report = sample->report;
+  if (!report.mds_leader().empty()) {
+    RememberTopology(report.topology);
+  } else if (report.topology.metaserver().empty()) {
+    {
+      const MutexLock lock(history_mu_);
+      report.topology = topology_;
+    }
+    admin::ProbeMetaservers(cluster_, &report);
+  }
   admin::NamespaceInspector inspector(cluster_, report);
   Json& json = sample->json = admin::StatusToJson(
       report, admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector)));
@@ -238,7 +256,7 @@ Result<Console::SamplePtr> Console::TakeSample() {
   if (report.mds_leader().empty()) return sample;
   if (const auto operators = admin::ListOperators(cluster_)) json["operators"] = (*operators)["operators"];
   const auto clients = admin::ListClients(cluster_, report);
-  if (!clients) json["clients_error"] = clients.error().message();
+  if (!clients) json["clients_error"] = ErrorText(clients.error());
   for (const admin::ClientInfo& client : clients.value_or(std::vector<admin::ClientInfo>()))
     json["clients"].push_back(admin::ClientToJson(client));
   return sample;

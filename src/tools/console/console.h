@@ -44,6 +44,7 @@ class Console {
   Result<SamplePtr> RecentSample();
   Result<SamplePtr> TakeSample();
   void ExtendHistory();
+  void RememberTopology(proto::ListTopologyResponse topology);
 
   admin::Cluster cluster_;
   const std::string token_;
@@ -52,6 +53,8 @@ class Console {
   SteadyTime sampled_at_ CURVEFS_GUARDED_BY(sample_mu_){};
   Mutex history_mu_;                                                 // A leaf in the lock order.
   std::deque<admin::Json> history_ CURVEFS_GUARDED_BY(history_mu_);  // Oldest first.
+  // The last known servers, which the console continues to show while the MDS has no leader.
+  proto::ListTopologyResponse topology_ CURVEFS_GUARDED_BY(history_mu_);
   DeferredTask history_task_;
   std::unique_ptr<net::HttpService> http_;
 };

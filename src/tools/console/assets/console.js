@@ -6,7 +6,7 @@
 
 const POLL_MS = 2000;
 const CHART_SPANS_MINUTES = [4, 20, 60];  // The charts use the first one that covers the history.
-const MAX_ROWS = 300;
+const MAX_ROWS = 300, OVERVIEW_ROWS = 9;
 const MIB = 1 << 20;
 const SVG_TAGS = new Set(['svg', 'g', 'rect', 'line', 'circle', 'text', 'title']);
 
@@ -63,13 +63,13 @@ function meter(used, limit) {
 }
 
 // A column is [heading, cell(row), class].
-function table(columns, rows, rowClass = () => '') {
+function table(columns, rows, rowClass = () => '', maxRows = MAX_ROWS) {
   const cells = row => columns.map(([heading, cell, style = '']) =>
     el(`td.${style}`, {'data-label': heading}, el('div', cell(row))));
   return el('div.scroll', el('table',
       el('thead', el('tr', columns.map(([heading, , style = '']) => el(`th.${style}`, heading)))),
-      el('tbody', rows.slice(0, MAX_ROWS).map(row => el(`tr.${rowClass(row)}`, cells(row))))),
-    rows.length > MAX_ROWS && empty(`${count(rows.length - MAX_ROWS)} more are not shown.`));
+      el('tbody', rows.slice(0, maxRows).map(row => el(`tr.${rowClass(row)}`, cells(row))))),
+    rows.length > maxRows && empty(`${plural(rows.length - maxRows, 'more is', 'more are')} not shown.`));
 }
 
 function scaled(value, base, units) {
@@ -80,14 +80,16 @@ function scaled(value, base, units) {
 const bytes = value => scaled(value, 1024, ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']);
 const rate = value => `${bytes(value)}/s`;
 const count = value => Math.round(value).toLocaleString('en-US');
-const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
+const plural = (n, noun, nouns = `${noun}s`) => `${count(n)} ${n === 1 ? noun : nouns}`;
 const latency = microseconds => scaled(microseconds, 1000, ['us', 'ms', 's']);
 const utcTime = time => `${time.slice(0, 19)}Z`;
+// Rounds down to the two largest units, such as "45s", "3m 20s" or "7d".
 function duration(seconds) {
-  const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'm'], [1, 's']].find(([size]) => seconds % size === 0);
-  return `${seconds / size}${unit}`;
+  const parts = [[seconds / 86400, 'd'], [seconds / 3600 % 24, 'h'], [seconds / 60 % 60, 'm'], [seconds % 60, 's']];
+  const first = parts.findIndex(([n]) => n >= 1);
+  return parts.slice(first, first + 2).filter(([n]) => n >= 1).map(([n, unit]) => Math.floor(n) + unit).join(' ') || '0s';
 }
-const capitalized = text => text.charAt(0).toUpperCase() + text.slice(1);
+const capitalized = text => text.startsWith('etcd') ? text : text.charAt(0).toUpperCase() + text.slice(1);
 
 // Resolves to the entered text, or to null if the user cancels.
 function ask({title, text, action, input = false}) {
@@ -199,50 +201,110 @@ const limitOf = fs => fs.capacity || fs.volume_bytes;
 const usedText = fs => fs.used_bytes === null ? 'unknown'
                      : bytes(fs.used_bytes) + (limitOf(fs) ? ` of ${bytes(limitOf(fs))}` : '');
 
+// A fork counts only what it adds to its origin.
+const usageCell = fs => fs.fork ? `+${bytes(fs.fork.added_bytes)}`
+  : [usedText(fs), limitOf(fs) > 0 && meter(fs.used_bytes, limitOf(fs))];
+
+// Marks a value if the named health check has a warning about the file system.
+function checked(cluster, name, fs, text) {
+  const finding = cluster.checks.find(check => check.name === name).findings
+    .find(f => f.severity !== 'notice' && f.object === `file system '${fs.name}'`);
+  return finding ? el(`span.pill.${finding.severity}`, {title: capitalized(finding.cause)}, text) : text;
+}
+
+const backupText = backup => !backup ? 'unknown' : backup.age_seconds === null ? 'none' : `${duration(backup.age_seconds)} ago`;
+const replicaText = replica => !replica ? 'none' : replica.lag_seconds === undefined ? 'unknown'
+  : replica.age_seconds === null ? 'no backup yet' : replica.lag_seconds ? `${duration(replica.lag_seconds)} behind` : 'up to date';
+const protectionColumns = cluster => [
+  ['Newest backup', fs => checked(cluster, 'backups', fs, backupText(fs.backup)), 'tight'],
+  ['Replica', fs => checked(cluster, 'replication', fs, replicaText(fs.replica)), 'tight'],
+];
+
+// Returns the MDS servers, etcd members and metaservers in one form. `host` is missing for one that runs separately.
+function serversOf(cluster) {
+  const hostAt = address => cluster.hosts.find(host => host.address === address);
+  const state = server => server.answers ? 'up' : 'down';
+  // Only an MDS can query an etcd member, and a member without a quorum fails like one that is down.
+  const etcdState = member => {
+    const host = hostAt(member.address), mds = cluster.mds.find(m => m.address === member.address);
+    if (member.answers || host?.state === 'down') return state(member);
+    return host && !mds?.answers ? 'unknown' : cluster.etcd.some(other => other.answers) ? 'down' : 'unavailable';
+  };
+  return [
+    ...cluster.mds.map(m => ({name: 'MDS', address: m.address, host: hostAt(m.address), state: m.leads ? 'leader' : state(m)})),
+    ...cluster.etcd.map(m => ({name: 'etcd', address: m.address, host: hostAt(m.address), state: etcdState(m)})),
+    ...cluster.metaservers.map(m => ({...m, name: `metaserver ${m.id}`, state: m.answers && m.retired ? 'retired' : state(m),
+                                      host: cluster.hosts.find(host => host.metaservers.includes(m.id))}))];
+}
+
+const isUp = ({state}) => ['ready', 'up', 'leader', 'retired'].includes(state);
+const failedFirst = items => [...items].sort((a, b) => isUp(a) - isUp(b));
+const diskCell = m => m?.disk_bytes
+  ? [`${bytes(m.disk_free_bytes)} free`, meter(m.disk_bytes - m.disk_free_bytes, m.disk_bytes)] : '–';
+
+function hostTable(cluster, moreColumns, maxRows) {
+  const servers = serversOf(cluster), on = host => servers.filter(server => server.host === host);
+  const label = (server, host) => ['up', host.state].includes(server.state) ? server.name : `${server.name} ${server.state}`;
+  return table([
+    ['Host', host => el('strong', host.name)], ['State', host => pill(host.state)], ...moreColumns,
+    ['Servers', host => el('div.pills', on(host).map(server => pill(server.state, label(server, host))))],
+    ['Disk', host => diskCell(on(host).find(server => server.disk_bytes)), 'tight'],
+  ], failedFirst(cluster.hosts), () => '', maxRows);
+}
+
 function checkRow(check) {
   const shown = check.findings.slice(0, 5);
+  const sentence = f => `${capitalized(f.object)}${f.cause.startsWith('it ') ? f.cause.slice(2) : `: ${f.cause}`}.`;
   return el('div.check', {'data-check': check.name},
     pill(check.severity), el('strong', check.name), el('span.muted', check.summary),
     shown.map(f => el(`div.finding.${f.severity}`,
-                      `${capitalized(f.object)}: ${f.cause}.`, el('div.muted', `Next step: ${f.action}.`))),
+                      sentence(f), el('div.muted', `Next step: ${f.action}.`))),
     check.findings.length > shown.length &&
-      el('div.finding.unknown', `${check.findings.length - shown.length} more; see "curvefs status --json".`));
+      el('div.finding.unknown', `${plural(check.findings.length - shown.length, 'more finding')}; see "curvefs status --json".`));
 }
 
 function renderOverview(cluster) {
   const figure = (label, value, note, tone = '') =>
     el(`div.card.figure.${tone}`, el('span.muted', label), el('strong', cluster.leader || tone ? value : '–'),
-       el('span.muted', note));
+       el('span.muted', cluster.leader || tone ? note : 'unknown'));
   const passed = cluster.checks.filter(c => ['ok', 'notice'].includes(c.severity)).length;
-  const up = cluster.metaservers.filter(m => m.answers).length;
+  const [kind, members] = cluster.hosts.length ? ['Hosts', cluster.hosts] : ['Servers', serversOf(cluster)];
+  const failed = members.filter(member => !isUp(member));
   const origins = withoutForks(cluster), forks = cluster.file_systems.length - origins.length;
   show('figures', el('div.figures',
     figure('Health', capitalized(cluster.health), `${passed} of ${cluster.checks.length} checks pass`, cluster.health),
-    figure('Metaservers', `${up} of ${cluster.metaservers.length}`, 'are up'),
-    figure('Copysets', `${cluster.copysets.whole} of ${cluster.copysets.all}`, 'are fully replicated'),
+    figure(kind, `${members.length - failed.length} of ${members.length}`,
+           failed.length === 1 ? `up; ${failed[0].name} is ${failed[0].state}` : 'up', failed.length ? 'warning' : 'plain'),
+    figure('Copysets', `${cluster.copysets.whole} of ${cluster.copysets.all}`, 'fully replicated'),
     figure('Data', bytes(sum(cluster.file_systems, fs => fs.fork?.added_bytes ?? fs.used_bytes)),
-           `${count(sum(cluster.file_systems, fs => fs.fork ? Math.max(fs.fork.added_inodes, 0) : fs.used_inodes))} inodes`),
+           plural(sum(cluster.file_systems, fs => fs.fork ? Math.max(fs.fork.added_inodes, 0) : fs.used_inodes), 'inode')),
     figure('Mounts', count(sum(cluster.file_systems, fs => fs.mounts)),
            `of ${plural(origins.length, 'file system')}${forks ? ` and ${plural(forks, 'fork')}` : ''}`)));
 
   const rank = check => ['error', 'warning', 'unknown', 'notice', 'ok'].indexOf(check.severity);
-  const green = cluster.checks.filter(c => c.severity === 'ok'), others = cluster.checks.filter(c => c.severity !== 'ok');
-  show('checks', el('div', others.sort((a, b) => rank(a) - rank(b)).map(checkRow)));
+  const green = cluster.checks.filter(c => c.severity === 'ok'), skipped = cluster.checks.filter(c => !c.evidence && !c.findings.length);
+  const others = cluster.checks.filter(c => !green.includes(c) && !skipped.includes(c));
+  show('checks', el('div', others.sort((a, b) => rank(a) - rank(b)).map(checkRow), skipped.length > 0 &&
+    checkRow({severity: 'unknown', name: plural(skipped.length, 'other check'), summary: 'cannot run without an MDS leader', findings: []})));
+  byId('passed-summary').parentNode.hidden = green.length === 0;
   show('passed-summary', el('span', `${plural(green.length, 'check')} without findings`));
   show('passed-checks', el('div', green.map(checkRow)));
 
-  const item = (name, text, used, limit) =>
-    el('div.item', el('div.row', name, el('span.muted.tight', text)), limit > 0 && meter(used, limit));
-  const largest = origins.sort((a, b) => b.used_bytes - a.used_bytes).slice(0, 6);
-  const fullest = cluster.metaservers.filter(m => m.disk_bytes)
-    .sort((a, b) => a.disk_free_bytes / a.disk_bytes - b.disk_free_bytes / b.disk_bytes).slice(0, 6)
-    .sort((a, b) => a.id - b.id);
+  // The largest file systems, each followed by its first forks.
+  const listed = origins.sort((a, b) => b.used_bytes - a.used_bytes).slice(0, OVERVIEW_ROWS)
+    .flatMap(origin => [origin, ...cluster.file_systems.filter(fs => fs.fork?.family_id === origin.id).slice(0, 2)])
+    .slice(0, OVERVIEW_ROWS);
   show('capacity', el('div.columns',
-    card('File systems', largest.length === 0 ? noFileSystems(cluster) : largest.map(fs =>
-      item(fsLink(fs), usedText(fs), fs.used_bytes, limitOf(fs)))),
-    card('Metaserver disks', fullest.length === 0 ? empty('No metaserver replies.') : fullest.map(m =>
-      item(`${m.id} on ${m.host}`, `${bytes(m.disk_free_bytes)} free`, m.disk_bytes - m.disk_free_bytes,
-           m.disk_bytes)))));
+    card(kind, cluster.hosts.length ? hostTable(cluster, [], OVERVIEW_ROWS) : table([
+      ['Server', server => el('strong', server.name), 'tight'], ['State', server => pill(server.state)],
+      ['Address', server => server.address || 'none', 'mono'], ['Disk', diskCell, 'tight'],
+    ], failedFirst(members), () => '', OVERVIEW_ROWS)),
+    card(['File systems', listed.length < cluster.file_systems.length &&
+            el('a', {href: '#filesystems'}, `show all ${count(cluster.file_systems.length)}`)].filter(Boolean),
+      listed.length === 0 ? noFileSystems(cluster) : table([
+        ['Name', fs => fs.fork ? [el('span.muted', '↳ fork '), fsLink(fs)] : fsLink(fs)], ['Used', usageCell, 'tight'],
+        ...protectionColumns(cluster),
+      ], listed))));
 
   updateCharts(Date.parse(cluster.time));
 }
@@ -255,7 +317,7 @@ const noFileSystems = cluster => cluster.leader
 
 // Draws one column per metaserver and one row per copyset, whose replicas a line connects.
 function copysetDiagram(cluster, zones) {
-  const LEFT = 190, COLUMN = 120, GAP = 14, TOP = 62, ROW = 34, NOTE = 430;
+  const LEFT = 210, COLUMN = 120, GAP = 14, TOP = 62, ROW = 34, NOTE = 430;
   const isWhole = copyset => copyset.replicas.every(r => ['leader', 'follower'].includes(r.state));
   const rows = [...cluster.replication].sort((a, b) => isWhole(a) - isWhole(b)).slice(0, MAX_ROWS);
   const height = TOP + ROW * rows.length - 8;
@@ -277,11 +339,11 @@ function copysetDiagram(cluster, zones) {
     const fs = cluster.file_systems.find(f => f.id === copyset.fs_id);
     const operator = cluster.operators.find(op => op.copyset === copyset.id);
     const troubles = replicas.filter(r => !['leader', 'follower', 'leaderless'].includes(r.state))
-      .map(r => `${r.state} on metaserver ${r.metaserver}${r.lag ? ` (${count(r.lag)} entries behind)` : ''}`);
+      .map(r => `${r.state} on metaserver ${r.metaserver}${r.lag ? ` (${plural(r.lag, 'log entry', 'log entries')} behind)` : ''}`);
     if (!replicas.some(r => r.state === 'leader')) troubles.unshift('no leader');
     parts.push(
       el('text', {x: 0, y: y + 4}, `copyset ${copyset.id}`),
-      el('text.muted', {x: 90, y: y + 4}, (fs?.name ?? (copyset.fs_id ? '' : `shared by ${copyset.tenants}`)).slice(0, 13)),
+      el('text.muted', {x: 90, y: y + 4}, (fs?.name ?? (copyset.fs_id ? '' : plural(copyset.tenants, 'file system'))).slice(0, 17)),
       xs.length > 0 && el('line.link', {x1: Math.min(...xs), x2: Math.max(...xs), y1: y, y2: y}),
       ...replicas.map((r, k) => el(`g.replica.${r.state}`, el('title', `${r.state} ${r.detail}`),
         el('circle', {cx: xs[k], cy: y, r: 10}),
@@ -300,20 +362,24 @@ function renderTopology(cluster) {
     zones.set(m.zone, [...zones.get(m.zone) ?? [], m]);
   const server = (name, note, status) =>
     el('div.item', el('div.row', el('strong', name), status), note && el('span.muted', note));
+  show('hosts', el('div', cluster.hosts.length > 0 && card('Hosts',
+    hostTable(cluster, [['Address', host => host.address, 'mono'], ['Zone', host => host.zone]], MAX_ROWS))));
+  byId('hosts').hidden = cluster.hosts.length === 0;
+  const named = name => serversOf(cluster).filter(s => s.name === name).map(s =>
+    server(s.host?.name ?? s.address, null, name === 'MDS' && s.state === 'up' ? pill('unknown', 'standby') : pill(s.state)));
   show('zones', el('div.zones',
-    card('MDS', cluster.mds.map(m => server(m.address, null,
-      m.answers ? pill(m.leads ? 'ok' : 'unknown', m.leads ? 'leader' : 'standby') : pill('down')))),
+    card('MDS', named('MDS')), card('etcd', named('etcd')),
     [...zones].map(([zone, metaservers]) => card(`Zone ${zone}`, metaservers.map(m => server(
       `metaserver ${m.id} on ${m.host}`,
-      m.answers ? `${m.address} · ${plural(m.replicas, 'replica')} · leads ${m.leads}` : m.address || 'no address',
+      m.answers ? `${m.address} · ${plural(m.replicas, 'Raft replica')}, ${m.leads} leading` : m.address || 'no address',
       !m.answers ? pill('down') : m.retired ? pill('notice', 'retired') : pill('ok', 'up')))))));
   show('copysets', el('div.stack',
-    card('Copysets', !cluster.leader ? withoutLeader()
+    card('Copysets and their Raft replicas', !cluster.leader ? withoutLeader()
       : cluster.replication.length === 0 ? empty('The first file system creates the first copyset.')
       : copysetDiagram(cluster, zones)),
     card('Repairs and moves', cluster.operators.length === 0 ? empty('None is in progress.') : table([
       ['Copyset', op => op.copyset], ['Goal', op => op.goal], ['Reason', op => op.reason],
-      ['Next step', op => op.step], ['Age', op => `${Math.round(op.age_seconds)}s`, 'number'],
+      ['Next step', op => op.step], ['Age', op => duration(op.age_seconds), 'number'],
     ], cluster.operators))));
 }
 
@@ -373,22 +439,23 @@ function treemap(directory) {
   }));
 }
 
-function retentionCards(fs, retention) {
+function retentionCards(fs, retention, now) {
   const {snapshots, backups, backup, replica} = retention;
-  const fact = (name, value) => el('div.item.row', name, el('span.muted.tight', value));
+  const fact = (name, value) => el('div.item.row', name, el('span.muted.value', value));
   const hint = (text, command) => el('div.item.muted', `${text} with `, el('code', command), '.');
+  const ago = time => `${duration(Math.max(0, Date.parse(now) - Date.parse(time)) / 1000)} ago`;
   const token = fs.require_token ? ' --token-file FILE' : '';
   const health = state => state ? [
-    fact('Newest', state.age_seconds === null ? 'none' : `${duration(state.age_seconds)} old`),
+    fact('Newest backup', backupText(state)),
     fact('Lag', state.lag_seconds ? duration(state.lag_seconds) : 'none'),
-    fact('Last drill', !state.drilled ? 'none' : `${utcTime(state.drilled)}, ${state.drill_error ? 'failed' : 'passed'}`)] : [];
+    fact('Last drill', !state.drilled ? 'none' : `${state.drill_error ? 'failed' : 'passed'} ${ago(state.drilled)}`)] : [];
   return el('div.zones',
     card(`Snapshots (${count(snapshots.length)})`, snapshots.length === 0 ? hint('Take one', `curvefs snapshot create ${fs.name} NAME${token}`)
       : el('div.list', snapshots.map(s => fact(s.name, utcTime(s.created))).reverse())),
     card(`Backups (${count(backups.length)})`, fs.volume_bytes ? el('div.item.muted', 'A volume has backups only in a replica.')
       : backups.length === 0 ? hint('Create one', `curvefs backup create ${fs.name}${token}`) : health(backup)),
     card('Replica', replica ? [fact('Store', replica.url), ...health(replica)]
-      : fs.fork ? el('div.item.muted', 'A fork uses the replica of its family, which has none.') : hint('Add one', `curvefs replica add ${fs.name} URL`)),
+      : fs.fork ? el('div.item.muted', 'A fork uses the replica of its origin, which has none.') : hint('Add one', `curvefs replica add ${fs.name} URL`)),
     card('Trash',
       fact('Retention', retention.trash_seconds ? duration(retention.trash_seconds) : 'off'),
       fact('Entries', (retention.trash_truncated ? 'more than ' : '') + count(retention.trash_entries)),
@@ -412,6 +479,7 @@ function renderForks(cluster, familyId) {
     ['Name', fsLink], ['Origin', fs => fs.origin.name], ['Mounts', fs => fs.mounts, 'number'],
     ['Added', fs => bytes(fs.fork.added_bytes), 'number'],
     ['Inodes', fs => (fs.fork.added_inodes < 0 ? '' : '+') + count(fs.fork.added_inodes), 'number'],
+    ...protectionColumns(cluster),
     ['Created', fs => utcTime(fs.fork.created), 'tight'],
     ['Expires', fs => fs.fork.expires ? utcTime(fs.fork.expires) : 'never', 'tight'],
   ], shown, fs => fs.id === state.fsId ? 'selected' : ''));
@@ -421,10 +489,11 @@ function renderFileSystems(cluster) {
   show('fs-list', card('File systems', cluster.file_systems.length === 0 ? noFileSystems(cluster) : table([
     ['Name', fsLink],
     ['State', fs => pill(fs.ready ? 'ok' : 'notice', fs.state)],
-    ['Used', fs => [usedText(fs), limitOf(fs) > 0 && meter(fs.used_bytes, limitOf(fs))], 'tight'],
-    ['Inodes', fs => count(fs.used_inodes ?? 0) + (fs.inodes ? ` of ${count(fs.inodes)}` : ''), 'number'],
+    ['Used', usageCell, 'tight'],
+    ['Inodes', fs => fs.used_inodes === null ? 'unknown' : count(fs.used_inodes) + (fs.inodes ? ` of ${count(fs.inodes)}` : ''), 'number'],
     ['Mounts', fs => fs.mounts, 'number'],
     ['Forks', fs => count(sum(cluster.file_systems, other => other.fork?.family_id === fs.id)), 'number'],
+    ...protectionColumns(cluster),
     ['Data store', fs => fs.data, 'mono'],
   ], withoutForks(cluster), fs => fs.id === state.fsId ? 'selected' : '')));
   const fs = cluster.file_systems.find(f => f.id === state.fsId);
@@ -433,7 +502,7 @@ function renderFileSystems(cluster) {
     return ['fs-command', 'fs-retention', 'treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
 
   show('fs-command', card(`Mount ${fs.name}`, el('code.command', fs.mount_command)));
-  show('fs-retention', placeholder(state.retention) ?? retentionCards(fs, state.retention));
+  show('fs-retention', placeholder(state.retention) ?? retentionCards(fs, state.retention, cluster.time));
   const crumbs = [fs, ...state.path].flatMap((step, depth) =>
     [el('button', {onclick: () => zoomTo(state.path.slice(0, depth))}, step.name), '/']);
   show('treemap', card(['Where the space is', el('span.crumbs', crumbs)],
@@ -454,7 +523,7 @@ function renderFileSystems(cluster) {
 
 function renderClients(cluster) {
   const condition = c => c.store_error ? el('span.pill.error', {title: c.store_error}, 'store error')
-    : c.silent_seconds > 15 ? pill('warning', `silent for ${Math.round(c.silent_seconds)}s`) : pill('ok', 'active');
+    : c.silent_seconds > 15 ? pill('warning', `silent for ${duration(c.silent_seconds)}`) : pill('ok', 'active');
   const clients = [...cluster.clients].sort((a, b) => isMount(b) - isMount(a));
   show('client-list', card('Clients', cluster.clients_error ? empty(capitalized(cluster.clients_error))
     : !cluster.leader ? withoutLeader()
