@@ -45,7 +45,7 @@ STD_MUTEX = re.compile(r"#include <(mutex|shared_mutex|condition_variable)>|"
 # A string literal, with those that the compiler joins to it.
 LITERALS = re.compile(r'"(?:[^"\\\n]|\\.)*"(?:\s*"(?:[^"\\\n]|\\.)*")*')
 # A number in front of a plural, unless it is a limit, which is never 1.
-PLURAL = re.compile(r"(?<!limit of )(?<!at most )(?<!more than )\{\d?\} (?:(?!of |its |the |has )[a-z-]+ )?"
+PLURAL = re.compile(r"(?<!limit of )(?<!at most )(?<!more than )\{\d?\} (?:(?!of |its |the |that |has )[a-z-]+ )?"
                     r"(?:backups|clients|copysets|entries|extents|files|forks|hosts|members|metaservers|mounts|objects|"
                     r"partitions|paths|replicas|sessions|snapshots|systems|times|tokens|voters)\b")
 # A Status that becomes part of another text with the name of its code.

@@ -6,6 +6,7 @@
 #include "common/base/format.h"
 #include "common/base/hash.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "server/mds/state/state_copy.h"
 
 namespace curvefs::mds {
@@ -164,7 +165,7 @@ void HeartbeatHandler::Grow(uint32_t fs, size_t metaservers) {
   const GrowthPlan plan = PlanGrowth(copysets, metaservers, tracker_.options().copyset_records);
   if (const size_t more = std::min<size_t>(plan.copysets - copysets.size(), kMaxPartitionsPerTxn); more > 0) {
     return AddPartitions(
-        fs, fmt::format("the file system has outgrown {} copysets", copysets.size()),
+        fs, fmt::format("the file system has outgrown {}", CountOf(copysets.size(), "copyset")),
         [fs, wanted = static_cast<uint32_t>(partitions.size() + more)](StateTxn& txn, OpContext& context) {
           return EnsurePartitions(txn, context, fs, wanted);
         });
