@@ -10,7 +10,6 @@
 #                cluster       a CurveFS cluster on this machine
 #                synchronous   the same cluster, mounted with --sync-metadata
 #                passthrough   libfuse's passthrough_hp
-#                moosefs, ceph
 #   --million  Also measure the memory per file and the remount time with 1,000,000 files.
 #
 # Needs root, /dev/fuse, loop devices, g++ and jq. Caches its tools in ~/.cache/curvefs-bench. Cleans up all mounts

@@ -17,6 +17,7 @@
 #   package for the tests of its results, in addition to build and test; kernels is the same
 #   kubernetes for the tests of the CSI driver and the Helm charts, in addition to build and test
 #   gateways for the tests of the S3, NFS and SMB servers, in addition to build and test
+#   bench   for bench/team/publish.py: the other file systems, and PyTorch
 #   full    for the remaining tests of `make test-full`
 #
 # With NO_PROMPT=1, the script fails instead of letting sudo ask for a password.
@@ -48,6 +49,8 @@ package=("${dist[@]}" qemu-system-x86 cpio socat)
 kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containernetworking-plugins iptables socat)
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba samba-vfs-modules smbclient python3-samba rclone python3-boto3)
 full=(ceph-mon ceph-osd ceph-common radosgw rclone s3fs)
+bench=("${bootstrap[@]}" ceph-mon ceph-osd ceph-mds ceph-fuse ceph-common moosefs-master moosefs-chunkserver moosefs-client
+       etcd-server g++ git iproute2 e2fsprogs util-linux python3-pip)
 command -v npm >/dev/null || full+=(npm)
 is_supported || build=("${bootstrap[@]}") quick=() demo=()
 
@@ -66,12 +69,13 @@ for group in "$@"; do
     package | kernels) wanted+=("${package[@]}") ;;
     kubernetes) wanted+=("${kubernetes[@]}") ;;
     gateways) wanted+=("${gateways[@]}") ;;
+    bench) wanted+=("${bench[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, quick, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, quick, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways, bench or full" >&2; exit 2 ;;
   esac
 done
 
-# Installs what Debian does not have: a recent Go, Kubernetes, versitygw, and the emulators of other clouds.
+# Installs what Debian does not have: a recent Go, Kubernetes, versitygw, the emulators of other clouds, JuiceFS and PyTorch.
 setup_other_tools() {
   case " $* " in
     *" build "* | *" dist "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
@@ -84,6 +88,9 @@ setup_other_tools() {
   esac
   case " $* " in
     *" full "*) "$(dirname "$0")/setup_clouds.sh" ;;
+  esac
+  case " $* " in
+    *" bench "*) "$(dirname "$0")/../bench/team/setup.sh" ;;
   esac
 }
 

@@ -10,8 +10,8 @@ HEADER_HEIGHT = 88
 PANEL_WIDTH = 300
 PANEL_HEADER_HEIGHT = 28
 PANEL_GAP = 34
-LABEL_WIDTH = 102
-LONGEST_BAR = 130
+LABEL_WIDTH = 66
+LONGEST_BAR = 160
 BAR_HEIGHT = 16
 ROW_HEIGHT = 22
 NOTE_HEIGHT = 18
@@ -28,17 +28,21 @@ def text(x, y, content, size=12, color=TEXT, bold=False):
 
 
 def draw_panel(x, y, panel, systems):
-    """Yields the SVG elements of one bar chart. The baseline of its title starts at (x, y)."""
+    """Yields the SVG elements of one bar chart. The baseline of its title starts at (x, y).
+
+    panel["bars"] has a value and a label for each system. A value that is None or infinite has no bar.
+    """
     yield text(x, y, panel["title"], size=13, bold=True)
     yield text(x, y + 17, panel["unit"], color=MUTED_TEXT)
-    for row, (system, value) in enumerate(zip(systems, panel["values"], strict=True)):
+    values = [value for value, _ in panel["bars"] if value not in (None, math.inf)]
+    for row, (system, (value, label)) in enumerate(zip(systems, panel["bars"], strict=True)):
         highlighted = row == 0
         top = y + PANEL_HEADER_HEIGHT + row * ROW_HEIGHT
-        length = max(1, round(LONGEST_BAR * value / max(panel["values"])))
+        length = max(1, round(LONGEST_BAR * value / max(values))) if value in values else 0
         color = HIGHLIGHTED_BAR if highlighted else OTHER_BAR
         yield text(x, top + 12, system, bold=highlighted)
         yield f'<rect x="{x + LABEL_WIDTH}" y="{top}" width="{length}" height="{BAR_HEIGHT}" fill="{color}"/>'
-        yield text(x + LABEL_WIDTH + length + 5, top + 12, f"{value:,}", bold=highlighted)
+        yield text(x + LABEL_WIDTH + length + 5, top + 12, label, bold=highlighted)
 
 
 def draw(results):

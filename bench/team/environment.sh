@@ -23,6 +23,12 @@ stop_process() { # stop_process NAME: sends SIGTERM, and SIGKILL after 20 second
   kill "$pid" 2>/dev/null || return 0
   await 20 has_exited "$pid" || kill -9 "$pid"
 }
+kill_processes() { # kill_processes NAME...: for servers that are slow to stop, and whose state is discarded.
+  for name in "$@"; do
+    [ ! -f "$disk/$name.pid" ] || kill -9 "$(cat "$disk/$name.pid")" 2>/dev/null
+    stop_process "$name"
+  done
+}
 
 is_mounted() { grep -q " $1 fuse" /proc/mounts; }
 detach() { ! is_mounted "$1" || await 10 umount "$1" || umount -l "$1"; }
@@ -79,7 +85,11 @@ start_link() {
 }
 stop_link() {
   stop_process link
-  for namespace in "$clients" "$servers"; do [ ! -e "/run/netns/$namespace" ] || ip netns delete "$namespace"; done
+  for namespace in "$clients" "$servers"; do
+    [ -e "/run/netns/$namespace" ] || continue
+    ip netns pids "$namespace" | xargs -r kill -9 # An interrupted JuiceFS mount leaves a child process behind.
+    ip netns delete "$namespace"
+  done
 }
 
 # ---- The object store

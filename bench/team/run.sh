@@ -6,34 +6,37 @@
 #
 #   SYSTEM   curvefs         a CurveFS cluster
 #            standalone      one standalone CurveFS mount, as an upper bound
-#            moosefs         MooseFS 3, from the packages moosefs-master, moosefs-chunkserver and moosefs-client
-#            juicefs_redis   JuiceFS, with its metadata in the package redis-server
+#            local           a directory on the same disk, as an upper bound
+#            juicefs         JuiceFS, with its metadata in three etcd members
+#            cephfs          CephFS with three OSDs, through ceph-fuse
+#            moosefs         MooseFS 3, with one master and one chunk server
 #
 # Environment:
 #   MOUNTS          The number of mounts (default: 4).
 #   RTT_US          The round-trip time of the link in microseconds (default: 500).
 #   CURVEFS         The curvefs program (default: build/release/curvefs).
-#   JUICEFS         The juicefs program (default: the one on PATH).
+#   JUICEFS         The juicefs program (default: the one on PATH, or else the one that setup.sh has built).
 #   FS_OPTIONS      Options for `curvefs fs create`, such as "--partitions 3".
 #   MOUNT_OPTIONS   Options for `curvefs mount` or `juicefs mount`.
-#   DISK_SIZE       The size of the image, which is created in TMPDIR (default: 30G).
+#   DISK_SIZE       The size of the image, which is created in TMPDIR (default: 16G).
 #   COSTS           If set, the messages, context switches and CPU time of each row are printed before it.
 #   RUN             A command to run instead of teambench.py. The mount points are appended to it.
 #
-# CurveFS and JuiceFS store file data in a directory, so their data does not cross the link, unlike that of MooseFS.
-# The create, rm_rf and stat rows involve no file data.
+# CurveFS and JuiceFS store file data in a directory, so their data does not cross the link, unlike that of CephFS and
+# MooseFS. The create, rm_rf and stat rows involve no file data.
 #
-# Needs root, /dev/fuse, /dev/net/tun, loop devices, g++, iproute2 and Python 3. Caches its tools in
+# Needs root, /dev/fuse, /dev/net/tun, loop devices, and what `scripts/deps.sh bench` installs. Caches its tools in
 # ~/.cache/curvefs-bench. Cleans up all mounts and processes on exit.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 case ${1:-} in
-curvefs | standalone | moosefs | juicefs_redis) system=$1; shift ;;
+curvefs | standalone | local | juicefs | cephfs | moosefs) system=$1; shift ;;
 *) sed -n '2,/^set /s/^# \?//p' "$0" >&2; exit 2 ;;
 esac
-mounts=${MOUNTS:-4} rtt_us=${RTT_US:-500}
-curvefs=${CURVEFS:-$here/../../build/release/curvefs} juicefs=${JUICEFS:-juicefs}
+mounts=${MOUNTS:-4} rtt_us=${RTT_US:-500} DISK_SIZE=${DISK_SIZE:-16G}
+curvefs=${CURVEFS:-$here/../../build/release/curvefs}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/curvefs-bench
+juicefs=${JUICEFS:-$(command -v juicefs || echo "$cache/juicefs")}
 . "$here/environment.sh"
 . "$here/systems.sh"
 
@@ -49,7 +52,8 @@ base=$(mktemp -d "${TMPDIR:-/tmp}/curvefs-team.XXXXXX")
 disk=$base/disk
 cleanup() {
   status=$?
-  trap - EXIT INT TERM
+  trap - EXIT
+  trap '' INT TERM
   set +e
   for i in $(seq "$mounts"); do detach "$disk/m$i"; done
   for i in $(seq "$mounts"); do stop_process "m$i"; done
@@ -68,7 +72,7 @@ start_link
 for i in $(seq "$mounts"); do
   mkdir "$disk/m$i"
   "mount_$system" "m$i"
-  await 30 is_mounted "$disk/m$i" || die_with_log "m$i" "mount $i did not appear"
+  [ "$system" = local ] || await 30 is_mounted "$disk/m$i" || die_with_log "m$i" "mount $i did not appear"
   set -- "$@" "$disk/m$i"
 done
 export CURVEFS="$curvefs" SERVER_NAMESPACE="$servers"

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures one file system through several mounts at once. run.sh sets up the mounts and calls this script.
 
-Each row is a rate per second, summed over the active mounts. A workload stops after --cap seconds and then reports the
-rate of the part that it has done. A timed workload that modifies a directory ends with an fsync of that directory.
+Each row is a rate per second, summed over the active mounts. A workload runs for --seconds, or until its input ends.
+A timed workload that modifies a directory ends with an fsync of that directory.
 
     alone.untar        One mount unpacks an archive, and the others are idle.
     neighbor.untar     The same, while another mount reads an unrelated file ten times a second.
@@ -10,9 +10,9 @@ rate of the part that it has done. A timed workload that modifies a directory en
     private.create     Every mount creates empty files in its own directory.
     private.rm_rf      Every mount removes its tree.
     shared.create      Every mount creates empty files in the same directory.
-    shared.read_cold   The other mounts read a tree that the first has written.
+    shared.read_cold   The other mounts read a tree of 500 files of 8 KiB that the first has written.
     shared.read_warm   They read it again.
-    neighbor.stat      One mount stats the files of that tree, while another writes elsewhere.
+    neighbor.stat      One mount stats 100 files of that tree, while another writes elsewhere.
     handoff            Two mounts take turns: one writes, closes and renames a file, and the other reads it.
     handoff.stale      The number of handoffs whose first read missed the new file; 0 with strict coherence.
     hard.files         Every mount writes files of 3,901 bytes into the same directory, like mdtest-hard of IO500.
@@ -25,6 +25,7 @@ import argparse
 import hashlib
 import json
 import multiprocessing as mp
+import multiprocessing.pool
 import os
 import subprocess
 import sys
@@ -33,7 +34,8 @@ import time
 from costs import Costs
 
 now = time.monotonic
-HARD_FILE_BYTES, HARD_RECORD_BYTES, HARD_RECORDS = 3901, 47008, 4000
+HARD_FILE_BYTES, HARD_RECORD_BYTES, HARD_RECORDS = 3901, 47008, 2000
+TREE_DIRECTORIES, TREE_FILES, TREE_FILE_BYTES = 20, 500, 8192
 
 
 def sync_dir(path):
@@ -92,35 +94,47 @@ def verify_hard_files(path):
                 raise RuntimeError(f"{path}/{name} has wrong contents")
 
 
-def write_hard_records(path, numbers):
-    fd = os.open(path, os.O_WRONLY)
+def write_hard_records(path, numbers, cap):
+    fd, end, count = os.open(path, os.O_WRONLY), now() + cap, 0
     for n in numbers:
         os.pwrite(fd, pattern(str(n), HARD_RECORD_BYTES), n * HARD_RECORD_BYTES)
+        count += 1
+        if now() > end:
+            break
     os.fsync(fd)
     os.close(fd)
-    return len(numbers)
+    return count
 
 
-def verify_hard_records(path):
+def verify_hard_records(path, numbers):
     with open(path, "rb") as file:
-        for n in range(HARD_RECORDS):
+        for n in sorted(numbers):
+            file.seek(n * HARD_RECORD_BYTES)
             if file.read(HARD_RECORD_BYTES) != pattern(str(n), HARD_RECORD_BYTES):
                 raise RuntimeError(f"record {n} of {path} is wrong")
 
 
-def files_below(path):
-    return [os.path.relpath(f"{top}/{name}", path) for top, _, names in os.walk(path) for name in names]
+def write_tree(path):
+    """Writes the same files on every system, however long that takes. Returns their names, by directory."""
+    def write_directory(directory):
+        os.mkdir(f"{path}/{directory}")
+        names = [f"{directory}/{n}" for n in range(TREE_FILES // TREE_DIRECTORIES)]
+        for name in names:
+            with open(f"{path}/{name}", "xb", buffering=0) as file:
+                file.write(pattern(name, TREE_FILE_BYTES))
+        sync_dir(f"{path}/{directory}")
+        return names
+
+    with mp.pool.ThreadPool(8) as pool:
+        return sum(pool.map(write_directory, range(TREE_DIRECTORIES)), [])
 
 
-def read_all(path, names, cap):
-    end, n = now() + cap, 0
+def read_all(path, names):
     for name in names:
         with open(f"{path}/{name}", "rb", buffering=0) as file:
-            file.read()
-        n += 1
-        if now() > end:
-            break
-    return n
+            if file.read() != pattern(name, TREE_FILE_BYTES):
+                raise RuntimeError(f"{path}/{name} has wrong contents")
+    return len(names)
 
 
 def stat_all(path, names, seconds):
@@ -131,15 +145,19 @@ def stat_all(path, names, seconds):
     return n
 
 
-def run_jobs(*jobs):
-    """Runs each job, a tuple (function, arguments...), in its own process. Returns their total count per second."""
+def count_jobs(*jobs):
+    """Runs each job, a tuple (function, arguments...), in its own process. Returns their counts, and the total rate."""
     with mp.Pool(len(jobs)) as pool:
         costs, start = Costs(), now()
         results = [pool.apply_async(job[0], job[1:]) for job in jobs]
-        count = sum(result.get() for result in results)
-        rate = count / (now() - start)
-        costs.report(count)
-        return rate
+        counts = [result.get() for result in results]
+        rate = sum(counts) / (now() - start)
+        costs.report(sum(counts))
+        return counts, rate
+
+
+def run_jobs(*jobs):
+    return count_jobs(*jobs)[1]
 
 
 def read_forever(path):
@@ -198,11 +216,11 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("mounts", nargs="+", metavar="MOUNT", help="two or more mounts of the file system")
     parser.add_argument("--tar", required=True, metavar="FILE", help="the archive to unpack")
-    parser.add_argument("--cap", type=float, default=6, metavar="SECONDS", help="the limit per row (default: 6)")
+    parser.add_argument("--seconds", type=float, default=6, help="how long a row runs (default: 6)")
     parser.add_argument("--only", default="", metavar="ROW,...", help="run these rows and those that they need")
     parser.add_argument("--out", metavar="FILE", help="also write the results as JSON")
     args = parser.parse_args()
-    mounts, cap, results = args.mounts, args.cap, {}
+    mounts, cap, results = args.mounts, args.seconds, {}
     if len(mounts) < 2:
         parser.error("at least two mounts are needed")
     ids = range(len(mounts))
@@ -219,7 +237,7 @@ def main():
         print(f"{row:18} {value:10.0f}", flush=True)
         time.sleep(1)
 
-    for name in ["alone", "neighbor", "other", "shared", "handoff", "hard"]:
+    for name in ["alone", "neighbor", "read", "other", "shared", "handoff", "hard"]:
         os.mkdir(at(0, name))
     for i in ids:
         os.mkdir(at(i, f"tree{i}"))
@@ -228,10 +246,9 @@ def main():
         file.write("x")
     time.sleep(2)
 
-    if wanted("alone.untar", "shared.read_cold", "shared.read_warm", "neighbor.stat"):
+    if wanted("alone.untar"):
         report("alone.untar", run_jobs((untar, at(0, "alone"), args.tar, cap)))
-        names = files_below(at(0, "alone"))[:2000]
-    if wanted("neighbor.untar", "snapshot.read_cold"):
+    if wanted("neighbor.untar"):
         job = (untar, at(0, "neighbor"), args.tar, cap)
         report("neighbor.untar", run_with_neighbor(read_forever, at(1, "other") + "/settings", job))
     if wanted("private.untar", "private.rm_rf"):
@@ -243,9 +260,11 @@ def main():
     if wanted("shared.create"):
         report("shared.create", run_jobs(*[(create, at(i, "shared"), f"m{i}", cap) for i in ids]))
     if wanted("shared.read_cold", "shared.read_warm", "neighbor.stat"):
-        for row in ["shared.read_cold", "shared.read_warm"]:
-            report(row, run_jobs(*[(read_all, at(i, "alone"), names, cap) for i in ids[1:]]))
-        job = (stat_all, at(1, "alone"), names, cap / 2)
+        names = write_tree(at(0, "read"))
+        time.sleep(1)
+        for row in ["shared.read_cold", "shared.read_warm"]:  # Without a limit, so that the second pass is all warm.
+            report(row, run_jobs(*[(read_all, at(i, "read"), names) for i in ids[1:]]))
+        job = (stat_all, at(1, "read"), names[:100], cap / 2)
         report("neighbor.stat", run_with_neighbor(write_forever, at(0, "other"), job))
     if wanted("handoff"):
         rate, stale = handoff(at(0, "handoff"), at(1, "handoff"), cap)
@@ -256,15 +275,17 @@ def main():
         verify_hard_files(at(1, "hard"))
     if wanted("hard.records"):
         open(at(0, "records"), "x").close()  # On MooseFS, concurrent calls with O_CREAT can fail.
-        jobs = [(write_hard_records, at(i, "records"), range(i, HARD_RECORDS, len(ids))) for i in ids]
-        report("hard.records", run_jobs(*jobs))
-        time.sleep(1.1)  # The rivals cache the size for a second.
-        verify_hard_records(at(1, "records"))
+        shares = [range(i, HARD_RECORDS, len(ids)) for i in ids]
+        counts, rate = count_jobs(*[(write_hard_records, at(i, "records"), shares[i], cap) for i in ids])
+        report("hard.records", rate)
+        time.sleep(0.1)  # Some rivals cache the size for a second, and report() has waited that long.
+        verify_hard_records(at(1, "records"), [n for i in ids for n in shares[i][:counts[i]]])
     if wanted("snapshot.read_cold") and os.path.exists(f"{mounts[0]}/.curvefs.stats"):
-        names = files_below(at(0, "neighbor"))[:2000]
+        os.mkdir(at(0, "frozen"))
+        names = write_tree(at(0, "frozen"))
         subprocess.run([os.environ["CURVEFS"], "snapshot", "create", mounts[0], "team"], check=True, capture_output=True)
-        tree = f".snapshots/team/{os.path.basename(at(0, 'neighbor'))}"
-        report("snapshot.read_cold", run_jobs(*[(read_all, f"{mount}/{tree}", names, cap) for mount in mounts[1:]]))
+        tree = f".snapshots/team/{os.path.basename(at(0, 'frozen'))}"
+        report("snapshot.read_cold", run_jobs(*[(read_all, f"{mount}/{tree}", names) for mount in mounts[1:]]))
     if args.out:
         with open(args.out, "w") as file:
             json.dump(results, file, indent=1)
