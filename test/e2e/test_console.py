@@ -189,7 +189,10 @@ def test_pages_follow_the_cluster(box):
     browser.wait_for("#error", "does not reply")
     browser.check_page("unreachable")
 
-    cluster.start("console")
+    # The new console does not wait long for an MDS leader.
+    box.spawn(box.program("curvefs"), "console", "--mds", cluster.mds, "--listen", address, "--timeout", "1s",
+              "--token-file", cluster.dir / "hosts/host1/console.token", log="console")
+    wait_until(lambda: request(address, "GET", "/health"), "the console listens", retry_on=OSError)
     browser.driver.get(f"http://{address}/#overview")
     browser.driver.refresh()
     browser.wait_for("#capacity tr", f"{dead}down")

@@ -246,7 +246,7 @@ def test_store_errors_and_dead_write_back_client(box, private_cluster, s3):
     route.close()
     write_synced(mount / "file", data)
     cluster.wait_for_finding("store-errors", object=str(mount))
-    cluster.wait_for_finding("pending-uploads", cause="only on its cache disk")
+    cluster.wait_for_finding("pending-uploads", cause="cache disk has the only copy")
     assert "store" in {check["name"] for check in box.json("doctor", mount, code=BROKEN)["checks"]
                        if check["severity"] == "error"}
     mount.kill()

@@ -225,7 +225,7 @@ def test_lost_upload_is_reported(box, fs, s3, writeback):
             wait_until(lambda: mentions(mount.log(), "data lost"), "the loss is logged")
         with raises_errno(errno.EIO):
             os.fsync(witness.fileno())
-    mount.umount(code=ANY_FAILURE, says="lost from the write-back cache")
+    mount.umount(code=ANY_FAILURE, says="write-back cache has lost")
 
 
 @pytest.mark.long
