@@ -137,6 +137,7 @@ def test_previous_release_is_upgraded_rolled_back_and_given_the_new_formats(old_
     site = LoadedCluster(old_box)
     fs, (old_mount, new_mount) = site.fs_of(box), site.mounts
     key = ["--recovery-key-file", box.write("recovery.key", site.fs.curvefs("fs", "recovery-key", "show", fs.name).stdout)]
+    site.fs.curvefs("fs", "recovery-key", "confirm", fs.name, key[1])
 
     def restore(programs, name):
         restored = Standalone(programs, name)

@@ -118,6 +118,10 @@ Inode MergeDirectory(const Inode& base, const Inode& written, const Inode& curre
   merged.length = current.length + written.length - base.length;
   merged.nlink = current.nlink + written.nlink - base.nlink;
   merged.version = current.version + written.version - base.version;
+  if (merged.nlink > 0) {  // A client of version 0.1.0 drops these fields, and no transaction changes them.
+    merged.snapshots_digest = current.snapshots_digest;
+    merged.snapshot_bytes = current.snapshot_bytes;
+  }
   for (const auto time : {&Inode::atime, &Inode::mtime, &Inode::ctime}) {
     merged.*time = written.*time == base.*time   ? current.*time
                    : current.*time == base.*time ? written.*time
@@ -128,8 +132,9 @@ Inode MergeDirectory(const Inode& base, const Inode& written, const Inode& curre
 
 struct PartKeys {
   std::set<std::string> locked, written;
-  std::set<std::string> parents;  // Directory inodes that change only because their entries do. Not locked.
-  kv::WriteBatch bases;           // See Intent.
+  std::set<std::string> parents;   // Directory inodes that change only because their entries do. Not locked.
+  kv::WriteBatch bases;            // See Intent.
+  bool removes_snapshots = false;  // A client of version 0.1.0 does not check that.
 };
 
 // Returns whether the counters of `dir` include the entries that the part has read. If they do not, the reads
@@ -165,6 +170,7 @@ PartKeys KeysOf(const TransactionPart& part) {
         e.value && directories.contains(e.key) ? DecodeDirectory(e.key, *e.value) : std::nullopt;
     if (!base) continue;
     keys.bases.Set(e.key, *e.value);
+    keys.removes_snapshots |= base->snapshots_digest != 0 && directories[e.key].nlink == 0;
     if (!with_new_entries.contains(base->id) || !CountsExpectedEntries(*base, part) ||
         StableAttributes(*base) != StableAttributes(directories[e.key]))
       continue;
@@ -207,6 +213,7 @@ Status CheckState(const Txn& txn, PartitionId partition, const TransactionId& id
     if (!first) return refused(first.error());
     if (!first->empty()) return Code::kStale;
   }
+  if (keys.removes_snapshots) return {Code::kNotEmpty, "the directory has snapshots"};
   return {};
 }
 

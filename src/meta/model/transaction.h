@@ -112,8 +112,8 @@ struct LockedBy {
 };
 
 // Returns kStale if a read is outdated, in which case the client must evaluate again; kLocked, with `*by`
-// set; kInvalid or kTooBig for an unacceptable part. It may be called repeatedly to add locks. A non-empty
-// `part.writes` replaces the writes of earlier calls.
+// set; kInvalid or kTooBig for an unacceptable part; kNotEmpty if it removes a directory that has snapshots.
+// It may be called repeatedly to add locks. A non-empty `part.writes` replaces the writes of earlier calls.
 Status Prepare(Txn& txn, PartitionId partition, const TransactionId& id, PartitionId coordinator,
                const TransactionPart& part, LockedBy* by);
 

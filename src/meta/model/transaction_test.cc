@@ -105,6 +105,23 @@ TEST_F(Transactions, AppliesAllWritesOrNone) {
   EXPECT_EQ(CountRecords(KeyKind::kLock) + CountRecords(KeyKind::kIntent), 0u);
 }
 
+// Version 0.1.0 drops the fields that it does not know from the inodes that it writes.
+TEST_F(Transactions, OldClientCannotRemoveTheSnapshotsOfADirectory) {
+  Inode stored = remote_dir, removed = remote_dir;
+  stored.snapshots_digest = 7;
+  stored.snapshot_bytes = 100;
+  part.expected[0].value = partitions.Of(kParticipant).map[key] = EncodeInode(stored);
+  TransactionPart removal{.expected = part.expected, .empty = {}, .locked = {}, .writes = {}};
+  removed.nlink = 0;
+  removal.writes.Set(key, EncodeInode(removed));
+  EXPECT_EQ(Prepare(kB, removal).code(), Code::kNotEmpty);
+
+  ASSERT_TRUE(Prepare(kA, part).ok());
+  ASSERT_TRUE(Finish(kA, true).ok());
+  stored.uid = 77;
+  EXPECT_EQ(Value(), EncodeInode(stored));
+}
+
 // Otherwise stat(2) could show the old link count of a directory after its new entry has become visible.
 TEST_F(Transactions, DirectoryIsListedFromPrepareUntilFinish) {
   const auto prepared = [&] {

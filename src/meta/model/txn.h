@@ -179,11 +179,6 @@ class Txn : public Reader {
   void NoteDirectoryMove() { moves_directory_ = true; }
   bool moves_directory() const { return moves_directory_; }
 
-  // Lets the transaction remove a directory that has snapshots. A client of version 0.1.0 acknowledges that
-  // under a delegation.
-  void AllowRemovalOfSnapshots() { removes_snapshots_ = true; }
-  bool may_remove_snapshots() const { return removes_snapshots_; }
-
   // The results of the evaluation.
   bool empty() const { return overlay_.empty() && counters_.empty(); }
   Result<kv::WriteBatch> ToBatch();  // kTooBig if it exceeds the batch limits.
@@ -224,7 +219,7 @@ class Txn : public Reader {
   mutable std::map<InodeId, size_t> share_of_;  // An index into shares_, built only when that is long.
   std::optional<UsageChange> required_;
   bool bypass_quotas_ = false, quota_excess_ = false;
-  bool moves_directory_ = false, removes_snapshots_ = false;
+  bool moves_directory_ = false;
   QuotaCredit credit_ = QuotaCredit::kNone;
   std::vector<ObjectId> underused_packs_;
 };

@@ -282,7 +282,6 @@ class Sweeper {
     if (data.counts) directories_[dir].charged_bytes += data.bytes;
   }
 
-  // This also repairs the digest, which a transaction of a client of version 0.1.0 drops from the inode.
   Status Charge() {
     std::vector<proto::UpdateDirectoryCatalogRequest> requests;
     for (const auto& [id, catalog] : catalogs_) {

@@ -314,6 +314,7 @@ Result<bool> Delegations::Acquire(InodeId inode, const DelegableMutation& mutati
   const SteadyTime begin = Clock::System().Steady();
   proto::AcquireDelegationRequest request;
   request.set_inode_id(inode.value);
+  request.set_knows_directory_snapshots(true);
   request.set_regular_file(mutation.kind == DelegableMutation::Kind::kProbe);
   const bool removes =
       mutation.method == proto::MetaCall::kUnlink || mutation.method == proto::MetaCall::kRemoveDirectory;

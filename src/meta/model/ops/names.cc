@@ -113,9 +113,8 @@ Status DeleteName(Txn& txn, Inode* parent, std::string_view name, Inode* child, 
   if (child->is_dir()) {
     ASSIGN_OR_RETURN(const bool has_entries, txn.HasEntries(child->id));
     if (has_entries) return Code::kNotEmpty;
-    if (child->snapshots_digest != 0 && !txn.may_remove_snapshots())
-      return {Code::kNotEmpty, "the directory has snapshots"};
-    child->snapshots_digest = child->snapshot_bytes = 0;
+    if (child->snapshots_digest != 0) return {Code::kNotEmpty, "the directory has snapshots"};
+    child->snapshot_bytes = 0;
   }
   RETURN_IF_ERROR(AddTombstone(txn, deletion, *parent, name, child));
   RETURN_IF_ERROR(txn.RemoveDentry(parent, name, child));

@@ -344,6 +344,7 @@ Status HeartbeatHandler::Heartbeat(const proto::HeartbeatRequest& report,
   RETURN_IF_ERROR(tracker_.RecordHeartbeat(state_, request, now));
   RecordElections(request);
   RecordForks(request);
+  response->set_all_upgraded(context_.without_forks.empty());
   OfferStateCopy(request, response);
   LogDebug("received a heartbeat",
            {{"metaserver", report.metaserver_id()}, {"replicas", report.copyset_size()}});

@@ -119,7 +119,6 @@ class DelegatedBatch {
       return TooManyItems("operations", kMaxDelegatedOperations);
     if (static_cast<size_t>(in.returned_inode_id_size()) > kMaxSessionDelegations)
       return TooManyItems("delegations", kMaxSessionDelegations);
-    txn_.AllowRemovalOfSnapshots();
     for (const auto& operation : in.operation()) {
       const InodeId new_inode(operation.new_inode_id());
       if (new_inode) RETURN_IF_ERROR(records_.ConsumeInodeId(new_inode));
@@ -219,12 +218,20 @@ class DelegatedBatch {
   std::optional<meta::Subtree> subtree_;
 };
 
+Result<meta::Inode> CheckGrantable(const MetaTarget& target, const proto::AcquireDelegationRequest& in,
+                                   uint64_t id, bool regular_file) {
+  auto inode = target.copyset->delegations().CheckGrantable({target.fs, InodeId(id)}, regular_file,
+                                                            in.header().session_id());
+  if (inode && inode->snapshots_digest != 0 && !in.knows_directory_snapshots())
+    return Fail(Code::kBusy, "a directory with snapshots is not delegated to a client of version 0.1.0");
+  return inode;
+}
+
 Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::AcquireDelegationRequest& in,
                        proto::AcquireDelegationResponse* out) {
   const uint64_t session = in.header().session_id();
-  const InodeRef ref{target.fs, InodeId(in.inode_id())};
   DelegationManager& manager = target.copyset->delegations();
-  ASSIGN_OR_RETURN(const meta::Inode inode, manager.CheckGrantable(ref, in.regular_file(), session));
+  ASSIGN_OR_RETURN(const meta::Inode inode, CheckGrantable(target, in, in.inode_id(), in.regular_file()));
   proto::GetUsageRequest any;
   ASSIGN_OR_RETURN(const InodeId subtree, Confine(target, txn, session, &any));
   DelegationTxn records(manager, txn, session);
@@ -238,7 +245,7 @@ Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::Ac
   };
   RETURN_IF_ERROR(grant(inode, out));
   for (size_t entries = 0; const uint64_t id : in.next_inode_id()) {
-    const auto dir = manager.CheckGrantable({target.fs, InodeId(id)}, /*regular_file=*/false, session);
+    const auto dir = CheckGrantable(target, in, id, /*regular_file=*/false);
     // Tenants and other owners must not come to depend on this session. A further quota could reduce the
     // allowance for the other delegations.
     const bool suitable = dir && !target.covers_tenants && inode.is_dir() &&
@@ -257,16 +264,14 @@ Status GrantDelegation(const MetaTarget& target, meta::Txn& txn, const proto::Ac
 
 void AcquireDelegation(const MetaTarget& target, std::shared_ptr<proto::AcquireDelegationRequest> request,
                        ReplyCallback reply) {
-  const uint64_t session = request->header().session_id();
-  const InodeRef ref{target.fs, InodeId(request->inode_id())};
   if (Status s = CheckRecallable(target, request->header()); !s.ok()) return reply(FailureOf(target, s));
   if (static_cast<size_t>(request->next_inode_id_size()) > kMaxPredictedDirectories)
     return reply(FailureOf(target, TooManyItems("directories", kMaxPredictedDirectories)));
   // A refusal needs no commit. It is safe even for a retry, because the leader recalls any delegation that
   // the client does not know about.
   if (target.group->leads() &&
-      CheckInSubtree(target, target.copyset->ProposedState(ref.fs), request.get()).ok()) {
-    const auto inode = target.copyset->delegations().CheckGrantable(ref, request->regular_file(), session);
+      CheckInSubtree(target, target.copyset->ProposedState(target.fs), request.get()).ok()) {
+    const auto inode = CheckGrantable(target, *request, request->inode_id(), request->regular_file());
     if (!inode && inode.error().code() == Code::kBusy) return reply(FailureOf(target, inode.error()));
   }
   auto add_records = [target, request, reply = std::move(reply)](std::string encoded) {

@@ -47,10 +47,11 @@ struct MetaTarget {
   // Identifies the token of the request; 0: it has none. Sessions, pins and object grants belong to a
   // principal. Set when the request is decoded.
   uint64_t principal = 0;
-  meta::Squash squash;          // The users that the token squashes (see squashing.h).
-  bool volume = false;          // The token is for a file system on a volume.
-  bool covers_tenants = false;  // Another token is for a directory below that of this one.
-  bool peer = false;            // Another metaserver has sent the request, so it has no token.
+  meta::Squash squash;           // The users that the token squashes (see squashing.h).
+  bool volume = false;           // The token is for a file system on a volume.
+  bool covers_tenants = false;   // Another token is for a directory below that of this one.
+  bool peer = false;             // Another metaserver has sent the request, so it has no token.
+  bool upgrade_pending = false;  // A server of the cluster runs version 0.1.0.
   // Continues a RunTransaction that needs other copysets. May be null.
   std::function<void(TransactionJob, ReplyCallback)> drive;
   // Continues a TakeCut, given the partitions of this copyset. May be null.

@@ -302,6 +302,10 @@ void TakeCut(const MetaTarget& target, std::shared_ptr<proto::TakeCutRequest>, R
   Status s = !target.group->status().leads ? Code::kNotLeader
              : !target.cut                 ? Code::kNotSupported
                                            : meta::CheckPartitionPresent(state, target.fs, PartitionId(0));
+  if (s.ok() && target.upgrade_pending)
+    s = {Code::kNotSupported,
+         "a server still runs version 0.1.0, which has neither forks nor snapshots of "
+         "directories; upgrade all servers first"};
   auto partitions = s.ok() ? ListPartitions(state, target.fs) : Fail(s);
   partitions ? target.cut(*std::move(partitions), std::move(reply))
              : reply(FailureOf(target, partitions.error()));

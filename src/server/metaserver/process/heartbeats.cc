@@ -228,6 +228,7 @@ Status Heartbeats::SendHeartbeat(Duration* interval) {
   for (const auto& peer : response.peer())
     server_.SetPeerAddress(raft::ReplicaId(peer.replica_id()), peer.address());
   server_.SetEvictedClients({response.evicted_client_id().begin(), response.evicted_client_id().end()});
+  server_.SetUpgradePending(!response.all_upgraded());
   server_.SetRoutes(response.routes());
   StoreAccess(response, request);
   if (!response.mds_state().empty()) StoreMdsState(response.mds_state(), request);

@@ -372,6 +372,7 @@ void MetaServer::HandleMeta(const MetaMethod& method, bool peer, CopysetLoop& lo
   target.volume = right.volume;
   target.covers_tenants = right.covers_tenants;
   target.peer = peer;
+  target.upgrade_pending = upgrade_pending_;
   if (driver_ && method.number == std::to_underlying(proto::MetaCall::kRunTransaction))
     target.drive =
         std::bind_front(&TransactionDriver::Run, driver_.get(), TransactionDriver::Origin{id, fs, fs_uuid});

@@ -121,6 +121,8 @@ class MetaServer final : public raft::NetTransport::Receiver {
   }
   // Replaces the ids of the clients that must not have sessions, and starts to fence them.
   void SetEvictedClients(std::set<std::string> ids);
+  // While another server runs version 0.1.0, this one refuses the cuts that that version would delete.
+  void SetUpgradePending(bool pending) { upgrade_pending_ = pending; }
   void SetRoutes(const proto::CopysetRoutes& routes);  // Blocks for the disk.
   // Runs the heartbeat trigger, if one is set. The trigger must not block or call into the server; it is
   // not running and will not run again once it has been replaced.
@@ -171,6 +173,7 @@ class MetaServer final : public raft::NetTransport::Receiver {
   mutable Mutex mu_;  // Held while the MDS epoch or the peer addresses are written, which is rare.
   std::map<MetaserverId, net::Address> addresses_ CURVEFS_GUARDED_BY(mu_);
   std::atomic<uint64_t> mds_epoch_{0};
+  std::atomic<bool> upgrade_pending_{false};
   std::function<void()> heartbeat_trigger_ CURVEFS_GUARDED_BY(mu_);
 
   Mutex evicted_mu_;
