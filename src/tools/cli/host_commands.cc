@@ -67,7 +67,11 @@ Status AsOwnerOf(const std::string& dir, bool permanently, const std::function<S
 Status StartService(const HostArgs& args, const std::function<Status(const std::string&)>& prepare) {
   const std::string dir = args.path();
   const bool systemd = UsesSystemd(args);
-  if (systemd) RETURN_IF_ERROR(RunShell("install -d -m 700 -o curvefs -g curvefs /var/lib/curvefs " + dir));
+  if (systemd) {
+    // The packages create the user, but the tarball cannot.
+    RETURN_IF_ERROR(RunShell("id curvefs >/dev/null 2>&1 || systemd-sysusers curvefs.conf"));
+    RETURN_IF_ERROR(RunShell("install -d -m 700 -o curvefs -g curvefs /var/lib/curvefs " + dir));
+  }
   RETURN_IF_ERROR(AsOwnerOf(dir, /*permanently=*/false, [&] { return prepare(dir); }));
   if (!args.foreground && server::SupervisorStatus(dir)) return {};
   if (systemd) return RunShell("systemctl --quiet enable --now curvefs-server");
@@ -542,7 +546,7 @@ void AddServerCommand(Command& parent) {
   recover.SetDescription(
       "Stop the service on all hosts first, and make sure that the lost ones can never start again. This "
       "host gets a new etcd, "
-      "with the copy of the cluster's state that its metaserver has. See the guide Disaster recovery for the "
+      "with the copy of the cluster's state that its metaserver has. See the guide Servers for the "
       "other steps.");
   recover.AddFlag("--yes", &args.confirmed, "Confirm that the data of etcd on this host is to be discarded.");
 }
