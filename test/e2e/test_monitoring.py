@@ -221,7 +221,7 @@ def test_long_command_shows_rate_and_remaining_time(box, standalone, s3):
 
 
 def assert_json_conventions(value, name, seen):
-    """Checks the rules of docs/reference/commands.md, and adds the names of all fields to `seen`."""
+    """Checks the rules of docs/monitoring.md, and adds the names of all fields to `seen`."""
     seen.add(name)
     assert not re.search(r"_(ns|us|ms|s)$|(^|[^_])seconds$", name), name
     if isinstance(value, (dict, list)):

@@ -7,7 +7,7 @@
 
 namespace curvefs::config {
 
-// The values follow fsck(8) and mount(8). See docs/reference/commands.md.
+// The values follow fsck(8) and mount(8). See docs/operations.md.
 enum ExitCode : int {
   kExitOk = 0,
   kExitRepaired = 1,      // fsck found errors and repaired all of them.

@@ -60,7 +60,8 @@ std::vector<row::Group> MountGroups() {
       {"Durability",
        {
            Time("commit-interval", &C::commit_interval, 10, 60'000,
-                "Maximum time until an acknowledged write or metadata update is durable without fsync."),
+                "Maximum time until a change is durable without fsync, once the kernel has sent it to the "
+                "mount."),
            Switch("sync-close", &C::sync_close, "Make close as durable as fsync."),
            Switch(
                "sync-metadata", &C::sync_metadata,
