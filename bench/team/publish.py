@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures CurveFS and its rivals, and rewrites the tables in docs/performance.md and the README's chart.
 
-The systems take turns in each round, and the tables show medians. Three rounds take about 40 minutes on two cores.
+The systems take turns in each round, and the tables show medians. Three rounds take about 30 minutes on two cores.
 results.json is saved after each measurement. If it is from the same programs and workloads, only the missing
 measurements are made, so the same command continues an interrupted run.
 
