@@ -235,6 +235,7 @@ def test_replica_resumes_after_an_outage_and_outlives_an_attack(box, private_clu
     wait_for_replica(fs)
     proxy.deny = "."
     write_synced(mount / "during", b"x" * MIB)
+    assert fs.json("replica", "status", fs.name)["lag_seconds"] > 0
     private_cluster.wait_for_finding("replication", object=fs.name, cause="last attempt failed")
     assert fs.json("replica", "status", fs.name)["lag_seconds"] > 5
     proxy.deny = None

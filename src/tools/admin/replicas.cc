@@ -57,6 +57,18 @@ void ForEachLeaderUsage(const ClusterReport& report, const proto::FsInfo& fs,
   }
 }
 
+// Returns whether the snapshot may lack a change that HasChangedSince does not know yet. A leader needs some
+// seconds to find a user's change among many versions, but knows at once that it has saved a version.
+bool MayHaveChangedSince(const ClusterReport& report, const proto::FsInfo& fs, uint32_t snapshot) {
+  return std::ranges::any_of(report.copysets.copyset(), [&](const proto::Copyset& copyset) {
+    if (!HoldsFs(copyset, fs.fs_id())) return false;
+    const proto::CopysetStatus* leader = report.FindLeader(copyset);
+    return leader == nullptr ||
+           std::ranges::any_of(UsageIn(*leader, fs.fs_id()).first_change(),
+                               [&](const auto& change) { return change.snapshot_id() >= snapshot; });
+  });
+}
+
 // Returns an upper bound for the age of the first change after the snapshot, in seconds.
 uint64_t AgeOfFirstChange(const ClusterReport& report, const proto::FsInfo& fs, uint32_t snapshot) {
   uint64_t oldest = 0;
@@ -203,6 +215,8 @@ std::optional<BackupState> DescribeBackups(const ClusterReport& report, const pr
   if ((of_replica && snapshot == 0) || HasChangedSince(report, fs, snapshot)) {
     if (snapshot != 0) age_s = std::min(age_s, AgeOfFirstChange(report, fs, snapshot));
     state.lag = seconds(std::max<uint64_t>(age_s, 1));  // A lag of 0 promises that no change is missing.
+  } else if (of_replica && MayHaveChangedSince(report, fs, snapshot)) {
+    state.lag = seconds(1);  // An operator may be waiting for a lag of 0 before giving up the data store.
   }
   for (const proto::BackupStatus& status : root->backup_status()) {
     if (status.replica_id() == (of_replica ? fs.replica().id() : 0)) state.status = status;
