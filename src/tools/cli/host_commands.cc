@@ -201,7 +201,8 @@ Status RunServerJoin(const HostArgs& args) {
               fmt::format("This host has joined, and the cluster has {}. {}",
                           CountOf(static_cast<uint64_t>(membership.host_size()), "host"),
                           membership.host_size() < 3 ? "It needs three to survive the loss of one."
-                                                     : "Follow the replication with 'curvefs status'."));
+                                                     : "It survives the loss of one once 'curvefs status' prints "
+                                                       "'healthy', which takes about two minutes."));
   return {};
 }
 

@@ -60,7 +60,8 @@ Status ResolveDestination(ImportArgs& args) {
   if (args.dir.empty())
     return args.cluster.mds.empty()
                ? Status(Code::kInvalid,
-                        "give the destination with --standalone DIR, or with --mds for a cluster")
+                        "this machine has no cluster; run 'curvefs server init' first, or give the "
+                        "destination with --standalone DIR or --mds")
                : Status();
   ASSIGN_OR_RETURN(args.dir, fs::ResolveStandaloneDir(args.dir));
   return {};

@@ -243,7 +243,8 @@ Result<std::string> MdsClient::CallLeader(std::string_view method, const std::st
       if (!answered) {
         return Fail(Code::kUnavailable,
                     fmt::format("no MDS is reachable ({}); check that the MDS is running and that the "
-                                "addresses in --mds or mds:// are correct",
+                                "addresses are correct; an invitation names only the hosts that existed when "
+                                "it was created",
                                 in.DescribeErrors()));
       }
       return Fail(Code::kUnavailable,
