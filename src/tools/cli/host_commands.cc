@@ -197,12 +197,13 @@ Status RunServerJoin(const HostArgs& args) {
         return invitation ? server::JoinHost(dir, args.options, *invitation) : invitation.error();
       }));
   ASSIGN_OR_RETURN(const proto::Membership membership, AwaitOwnHost(args));
-  PrintResult(args.json, {{"dir", args.path()}, {"hosts", membership.host_size()}},
-              fmt::format("This host has joined, and the cluster has {}. {}",
-                          CountOf(static_cast<uint64_t>(membership.host_size()), "host"),
-                          membership.host_size() < 3 ? "It needs three to survive the loss of one."
-                                                     : "It survives the loss of one once 'curvefs status' prints "
-                                                       "'healthy', which takes about two minutes."));
+  PrintResult(
+      args.json, {{"dir", args.path()}, {"hosts", membership.host_size()}},
+      fmt::format("This host has joined, and the cluster has {}. {}",
+                  CountOf(static_cast<uint64_t>(membership.host_size()), "host"),
+                  membership.host_size() < 3 ? "It needs three to survive the loss of one."
+                                             : "It survives the loss of one once 'curvefs status' prints "
+                                               "'healthy', which takes about two minutes."));
   return {};
 }
 
