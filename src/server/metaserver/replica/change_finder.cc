@@ -35,7 +35,13 @@ SnapshotId ChangeFinder::NewestOutdatedSnapshot(FsId fs, PartitionId partition) 
 
 ChangeFinder::FirstChanges ChangeFinder::ListFirstChanges(FsId fs, SteadyTime now) {
   NoteFirstChanges(now);
-  return first_changes_->contains(fs) ? first_changes_->at(fs) : FirstChanges();
+  FirstChanges changes = first_changes_->contains(fs) ? first_changes_->at(fs) : FirstChanges();
+  for (auto it = passes_.lower_bound({fs, PartitionId()}); it != passes_.end() && it->first.first == fs;
+       ++it) {
+    if (it->second.possibly_changed != SnapshotId()) changes.try_emplace(it->second.possibly_changed);
+    if (changes.size() > proto::kMaxFirstChanges) changes.erase(changes.begin());
+  }
+  return changes;
 }
 
 void ChangeFinder::NoteFirstChanges(SteadyTime now) {
@@ -60,23 +66,34 @@ void ChangeFinder::Advance(Passes::value_type& entry, size_t max_versions) {
   const std::string from = std::exchange(pass.cursor, {});
   const meta::FsContext context{.fs = fs};
   const auto history = meta::GetMarker({state_, context}, partition, SnapshotId());
-  if (!history) return;  // The partition has never had a snapshot.
+  if (!history) {  // The partition has never had a snapshot.
+    pass.is_first = false;
+    return;
+  }
+  bool failed = false;
   for (const meta::KeyKind kind : {meta::KeyKind::kInode, meta::KeyKind::kQuota}) {
     const std::string begin = meta::VersionPrefix(meta::KindPrefix(fs, partition, kind));
     const std::string end = kv::PrefixEnd(begin);
     if (pass.outdated >= history->highest || !pass.cursor.empty() || from >= end) continue;
     // After an error, the next pass starts over.
-    (void)state_.Scan(std::max(from, begin), end, [&](std::string_view key, std::string_view value) {
-      if (max_versions-- == 0) {
-        pass.cursor = key;
-        return false;
-      }
-      const auto version = meta::DecodeVersion(key, value);
-      if (version && version->snapshot > pass.outdated && DiffersForUsers(state_, *version))
-        pass.outdated = version->snapshot;
-      return pass.outdated < history->highest;
-    });
+    const Status s =
+        state_.Scan(std::max(from, begin), end, [&](std::string_view key, std::string_view value) {
+          if (max_versions-- == 0) {
+            pass.cursor = key;
+            return false;
+          }
+          const auto version = meta::DecodeVersion(key, value);
+          if (version && pass.is_first)
+            pass.newest_in_first = std::max(pass.newest_in_first, version->snapshot);
+          if (version && version->snapshot > pass.outdated && DiffersForUsers(state_, *version))
+            pass.outdated = version->snapshot;
+          return pass.outdated < history->highest;
+        });
+    failed |= !s.ok();
   }
+  if (!pass.is_first) return;
+  pass.is_first = failed || !pass.cursor.empty();
+  pass.possibly_changed = pass.is_first ? history->highest : pass.newest_in_first;
 }
 
 }  // namespace curvefs::metaserver

@@ -25,7 +25,8 @@ class ChangeFinder {
   // Returns the newest snapshot that is known to lack a change, or 0. Each call starts or continues a pass
   // over the versions, and does a bounded amount of work. A later call thus reports what Continue has found.
   SnapshotId NewestOutdatedSnapshot(FsId fs, PartitionId partition);
-  // Returns when a record first changed after each of the last few snapshots, if this leader has seen that.
+  // Returns when a record first changed after each of the last few snapshots. The time is zero for a change
+  // that precedes this leader, or that its first pass has not ruled out yet.
   using FirstChanges = std::map<SnapshotId, SteadyTime>;
   FirstChanges ListFirstChanges(FsId fs, SteadyTime now);
   // Advances one unfinished pass, and notes first changes. Call it about once a second.
@@ -41,6 +42,10 @@ class ChangeFinder {
   struct Pass {
     SnapshotId outdated;
     std::string cursor;  // Empty unless the pass is unfinished.
+    // The index is empty after a restart, so only the first pass can reveal the versions from before it.
+    bool is_first = true;
+    SnapshotId newest_in_first;   // The newest snapshot of which the first pass has seen a version.
+    SnapshotId possibly_changed;  // The same once that pass has ended, and until then the newest snapshot.
   };
   using Passes = std::map<std::pair<FsId, PartitionId>, Pass>;
   void Advance(Passes::value_type& entry, size_t max_versions);

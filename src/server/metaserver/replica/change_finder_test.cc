@@ -78,5 +78,24 @@ TEST_F(ChangeFinderTest, RemembersWhenEachSnapshotWasFirstOutdated) {
   EXPECT_EQ(finder_.ListFirstChanges(fs_.fs, at(40)), (ChangeFinder::FirstChanges{{SnapshotId(1), at(20)}}));
 }
 
+TEST_F(ChangeFinderTest, RulesOutNoChangeFromBeforeARestartUntilItHasSearched) {
+  Snapshot(1);
+  Apply([&](meta::Txn& txn) {
+    for (uint64_t id = 2; id <= kLastInode; ++id) Put(txn, {.id = InodeId(id), .atime = {1}});
+  });
+  Snapshot(2);
+  const meta::VersionIndex empty_index;
+  ChangeFinder restarted(*store_, empty_index);
+  const auto of_unknown_age = [](uint32_t id) { return ChangeFinder::FirstChanges{{SnapshotId(id), {}}}; };
+  EXPECT_EQ(restarted.NewestOutdatedSnapshot(fs_.fs, PartitionId(0)), SnapshotId());
+  EXPECT_EQ(restarted.ListFirstChanges(fs_.fs, {}), of_unknown_age(2));
+  restarted.Continue({});
+  // Later passes must not make the result uncertain again, or the lag of a replica would never be zero.
+  for (int i = 0; i < 5; ++i) {
+    EXPECT_EQ(restarted.NewestOutdatedSnapshot(fs_.fs, PartitionId(0)), SnapshotId());
+    EXPECT_EQ(restarted.ListFirstChanges(fs_.fs, {}), of_unknown_age(1));
+  }
+}
+
 }  // namespace
 }  // namespace curvefs::metaserver
