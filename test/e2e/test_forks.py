@@ -150,6 +150,20 @@ def test_fork_has_a_capacity_snapshots_and_a_trash(box, cluster, subdir):
 
 
 @pytest.mark.long
+def test_servers_free_the_space_of_an_encrypted_fork(box, cluster):
+    key = ["--encrypt-passphrase-file", box.write("passphrase", "secret")]
+    fs = cluster.create_fs(box, *key)
+    with fs.mount(*key) as origin:
+        child = fork(fs, origin, "child")
+    wait_until(lambda: child.info()["maintenance"]["by"] == "server", "the servers maintain the fork")
+    mount = child.mount(*key)
+    write_synced(mount / "file", DATA)
+    assert objects_of_forks(fs)
+    (mount / "file").unlink()
+    wait_until(lambda: not objects_of_forks(fs), "the servers delete the objects, whose names have the id of the origin")
+
+
+@pytest.mark.long
 def test_limits_and_expiry(box, cluster_fs, mount):
     box.curvefs("fork", mount, "alone", code=ANY_FAILURE, says="need a cluster")
     fs, origin = cluster_fs, cluster_fs.mount()

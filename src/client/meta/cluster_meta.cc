@@ -81,8 +81,14 @@ Result<Layout> ClusterMeta::FetchLayout() {
                             layout.error().message()));
   }
   context_.chunk_size = layout->chunk_size;
-  original_fs_ = FsId(response.original_fs_id());
+  object_fs_ = response.original_fs_id() != 0 ? FsId(response.original_fs_id()) : fs();
   return layout;
+}
+
+FsId ClusterMeta::object_fs() const {
+  // A store reports no error for the deletion of a wrong name, so a guess would leak objects silently.
+  CURVEFS_CHECK(object_fs_ != FsId());
+  return object_fs_;
 }
 
 void ClusterMeta::RunMaintenance() {

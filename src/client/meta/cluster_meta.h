@@ -36,7 +36,7 @@ class ClusterMeta final : public MetaClient {
   // Commits the queued operations, and sends deferred access times on a best-effort basis. Call at unmount.
   Status Finish();
 
-  // Fetches the block and chunk size of the file system. Call before other threads use this object.
+  // Fetches the block size, the chunk size and object_fs(). Call before other threads use this object.
   Result<Layout> FetchLayout();
   // Sets the directory that is mounted. Call before other threads use this object.
   void SetRoot(InodeId root) { root_ = root; }
@@ -60,7 +60,7 @@ class ClusterMeta final : public MetaClient {
   void RunMaintenance();
 
   FsId fs() const override { return context_.fs; }
-  FsId object_fs() const override { return original_fs_ ? original_fs_ : fs(); }  // Valid after FetchLayout.
+  FsId object_fs() const override;  // Requires a successful FetchLayout.
   InodeId root() const override { return root_; }
   InodeId fs_root() const override { return context_.root; }
   std::vector<PartitionId> KnownPartitions(bool refresh) override;
@@ -91,7 +91,7 @@ class ClusterMeta final : public MetaClient {
 
   meta::FsContext context_;
   std::shared_ptr<const Clock> clock_;
-  FsId original_fs_;
+  FsId object_fs_;
   InodeId root_ = kRootInode;
   PartitionRouter router_;
   TransactionClient transactions_{router_, context_};

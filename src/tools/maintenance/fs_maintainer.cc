@@ -160,6 +160,7 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
   std::unique_ptr<FsMaintainer> self(new FsMaintainer(std::move(options), counters));
   RETURN_IF_ERROR(self->OpenStore(cluster, fs));
   ASSIGN_OR_RETURN(self->meta_, OpenMetadata(cluster, fs, self->options_));
+  ASSIGN_OR_RETURN(const Layout layout, self->meta_->FetchLayout());
   const auto on_trash_step = [&counters, throttle = self->options_.throttle](uint64_t removed) {
     counters.trash_entries_removed += removed;
     throttle((removed + 1) * kTrashEntryCost);
@@ -192,7 +193,7 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
 
   data::DataOptions data{
       .read_cache_bytes = kMaintainerCacheBytes, .compact_existing_data = false, .flush_threads = 1};
-  ASSIGN_OR_RETURN(data.layout, self->meta_->FetchLayout());
+  data.layout = layout;
   data.high_latency_store = fs.has_s3();
   self->index_ = std::make_unique<Index>(*self);
   self->data_ = std::make_unique<data::DataCache>(*self->index_, *self->opened_.store, data);
