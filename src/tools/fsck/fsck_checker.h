@@ -87,7 +87,7 @@ class Checker {
   struct LoanFacts {
     ObjectFacts counts;                    // The borrower counts references as for an object.
     std::optional<PartitionId> lender;     // The partition that has the record of the loan.
-    ObjectId object;                       // The object in that record.
+    ObjectId object;                       // The object in that record, or else in an extent.
     std::optional<meta::ChunkRecord> use;  // One of the borrower's records.
   };
   // What is verified for each object: its existence, also its size, or also its checksums.
@@ -153,9 +153,10 @@ class Checker {
   }
   // Whether the inode is left over from the base, because it was deleted there or lay outside the source.
   bool IsHidden(InodeId id) const { return IsInherited(id) && !visible_.contains(id.value); }
-  // Whether the base of a fork keeps this object or loan. The fork's counts for it mean nothing.
+  // Whether the base of a fork retains this object. The fork's counts for it and for its loans mean nothing.
+  // The id of a loan is random, so only its object reveals whether it is inherited.
   bool IsInherited(ObjectId id) const {
-    return fork_number_ != 0 && ForkNumberOf(ObjectId(id.value & ~meta::kLoanBit)) != fork_number_;
+    return fork_number_ != 0 && !meta::IsLoan(id) && ForkNumberOf(id) != fork_number_;
   }
   // Whether the file may have names that the fork of a directory does not show.
   bool MayHaveHiddenNames(InodeId id, const InodeFacts& facts) const {

@@ -71,6 +71,7 @@ void Checker::CheckRefs(const ObjectFacts& object) {
 void Checker::CheckLoans() {
   uint64_t unused = 0;
   for (auto& [number, loan] : loans_) {
+    if (IsInherited(loan.object)) continue;  // So is an unknown one, in a fork.
     const ObjectId id(number);
     loan.counts.name.object_id = id;
     CheckRefs(loan.counts);

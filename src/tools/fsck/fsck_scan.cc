@@ -123,7 +123,7 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
     case KeyKind::kChunk: {
       const auto record = meta::DecodeChunk(key.inode, key.sequence, value);
       if (!record) return malformed("extent");
-      if (IsHidden(key.inode) && IsInherited(record->counted_id())) return;
+      if (IsHidden(key.inode) && IsInherited(record->object_id)) return;
       if (record->in_object()) CountObjectUse(*record, key.partition, key.inode);
       return CheckRecord(key, *record, raw_key);
     }
@@ -236,8 +236,9 @@ void Checker::ScanPair(std::string_view raw_key, std::string_view value) {
 }
 
 void Checker::CountObjectUse(const meta::ChunkRecord& record, PartitionId partition, InodeId user) {
-  if (record.loan && !IsInherited(record.loan)) {
+  if (record.loan && !IsInherited(record.object_id)) {
     LoanFacts& loan = loans_[record.loan.value];
+    if (!loan.lender) loan.object = record.object_id;
     loan.use = record;
     loan.counts.partition = partition;
     loan.counts.user = user;
@@ -271,6 +272,7 @@ void Checker::CountVersion(const meta::ChunkRecord& record, PartitionId partitio
   ObjectFacts& facts = FactsOf(record.counted_id());
   ++facts.versions;
   facts.partition = partition;
+  if (record.loan && !loans_[record.loan.value].lender) loans_[record.loan.value].object = record.object_id;
   if (record.loan || facts.uses > 0) return;
   facts.name = {record.object_id, record.block,        record.compaction,
                 object_fs_,       record.object_inode, record.location};

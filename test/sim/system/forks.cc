@@ -104,6 +104,8 @@ class TreeModel {
         if (directory == kTop || !uncertain_.empty()) return {};
         for (const std::string& path : Subtree(directory)) RETURN_IF_ERROR(Remove(mount, path));
         return {};
+      case 9:
+        return Copy(mount, file, fresh, stamp);
       default:
         return Edit(mount, file, 0);
     }
@@ -128,6 +130,19 @@ class TreeModel {
     for (const std::string& path : Subtree(from))
       entries_[to + path.substr(from.size())] = entries_.extract(path).mapped();
     return mount.Rename(from, to);
+  }
+
+  // The copy shares the objects. It is created in a directory that may belong to another partition.
+  Status Copy(Mount& mount, const std::string& from, const std::string& to, uint32_t id) {
+    const std::string temporary = fmt::format("{}/{}/{}.copy", kWorkDirectory, os::Below(2), NameOf(to));
+    entries_[to] = id;
+    files_[id].data = files_[entries_[from]].data;
+    RETURN_IF_ERROR(mount.WithFile(from, O_RDONLY, [&](const Mount::File& source) {
+      return mount.WithFile(temporary, O_RDWR | O_CREAT | O_EXCL, [&](const Mount::File& target) {
+        return mount.Copy(source, 0, target, 0, files_[id].data.size());
+      });
+    }));
+    return mount.Rename(temporary, to);
   }
 
   Status Edit(Mount& mount, const std::string& path, int flags) {
