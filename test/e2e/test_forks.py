@@ -12,8 +12,8 @@ from harness.cluster import Cluster
 from harness.control import send_command
 from harness.s3 import start_test_server
 from harness.sandbox import ANY_FAILURE
-from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, raises_errno,
-                          total_space, wait_until, write_in_synced_pieces, write_synced)
+from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, partition_of, raises_errno,
+                          stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
 
 DATA = os.urandom(3 * MIB)
 
@@ -83,7 +83,7 @@ def test_neither_side_sees_the_changes_of_the_other(box, cluster, partitions, su
     assert [(row["name"], row["origin"]) for row in rows] == [(child.name, fs.name), (grandchild.name, child.name)]
 
     first.umount()
-    fs.curvefs("fork", "delete", child.name, code=ANY_FAILURE, says="mounted")
+    fs.curvefs("fork", "delete", child.name, code=ANY_FAILURE, says="has 1 mount")
     second.umount()
     fs.curvefs("fork", "delete", child.name, code=ANY_FAILURE, says=grandchild.name)
     for member in grandchild, child:
@@ -267,6 +267,12 @@ def test_family_is_restored_from_the_bucket_alone(box, private_cluster, s3):
     private_cluster.down()
     shutil.rmtree(private_cluster.dir)
 
+    alone = ["restore", "--from", "s3://bucket/fs", *s3.options, "--recovery-key-file", box.write("key", key), "--standalone", box / "alone"]
+    box.curvefs(*alone, "--takeover", code=ANY_FAILURE, says="backups of forks")
+    box.curvefs(*alone)
+    box.curvefs("takeover", box / "alone", code=ANY_FAILURE, says="backups of forks")
+    box.curvefs("backup", "verify", "s3://bucket/fs", *s3.options, "--recovery-key-file", box / "key")
+
     recovered = Cluster(box).up_small()
     restored = recovered.json("restore", "--from", "s3://bucket/fs", *s3.options, "--takeover", "--recovery-key-file", box.write("key", key))
     assert sorted(restored["forks"]) == sorted([whole.name, part.name, nested.name])
@@ -293,6 +299,7 @@ def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
     private_cluster.wait_for_finding("backups", object=child.name, cause="older than the fork")
     fs.curvefs(*restore, "without", says=f"not restored.*{child.name}")
     fs.curvefs("takeover", "without", code=ANY_FAILURE, says=child.name)
+    fs.curvefs(*restore, "--takeover", "refused", code=ANY_FAILURE, says=f"{child.name}.*read-only")
     fs.curvefs("backup", "create", fs.name)
     private_cluster.wait_until_healthy()
     fs.curvefs(*restore, "outdated")
@@ -300,11 +307,86 @@ def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
         write_synced(mount / "later", DATA)
         box.curvefs("backup", "create", mount)
     fs.curvefs("takeover", "outdated", code=ANY_FAILURE, says=child.name)
+    fs.curvefs(*restore, "drill")
+    fs.curvefs("fork", "delete", f"drill-{child.name}")
+    fs.curvefs("takeover", "drill", code=ANY_FAILURE, says=child.name)
     fs.curvefs(*restore, "current")
     fs.curvefs("takeover", "current")
     with private_cluster.fs(box, f"current-{child.name}").mount() as mount:
         write_synced(mount / "after", DATA)
         assert has_data(mount / "later", DATA)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("lost", ["inherited", "own"])
+def test_verification_and_takeover_notice_a_damaged_fork(box, cluster, lost):
+    fs = cluster.create_fs(box)
+    store, sizes = f"dir:{fs.store}", {"inherited": 400_000, "own": 700_000}
+    with fs.mount() as origin:
+        write_synced(origin / "inherited", DATA[:sizes["inherited"]])
+        child = fork(fs, origin, "child")
+        (origin / "inherited").unlink()
+        box.curvefs("backup", "create", origin)
+    with child.mount() as mount:
+        write_synced(mount / "own", DATA[:sizes["own"]])
+        box.curvefs("backup", "create", mount)
+    box.curvefs("backup", "verify", store)
+    [victim] = [path for path, info in stats_below(fs.store / "objects").items() if 0 <= info.st_size - sizes[lost] < 4096]
+    victim.unlink()
+    box.curvefs("backup", "verify", store, code=ANY_FAILURE)
+    fs.curvefs("backup", "verify", (fs if lost == "inherited" else child).name, code=ANY_FAILURE)
+    fs.curvefs("restore", "--from", store, "--takeover", f"{fs.name}-copy", code=ANY_FAILURE)
+    with fs.mount() as origin:
+        write_synced(origin / "still-the-owner", DATA)
+
+
+@pytest.mark.long
+def test_restore_spares_a_fork_that_has_outlived_its_ttl(box, cluster):
+    fs = cluster.create_fs(box)
+    child = fork(fs, fs.name, "child", "--ttl", "8s")
+
+    def wait_for_expiry(ttl):
+        fork(fs, fs.name, "timer", "--ttl", ttl)
+        wait_until(lambda: len(fs.json("fork", "list", fs.name)) == 1, "the MDS has deleted a later fork")
+
+    with child.mount() as mount:
+        write_synced(mount / "result", DATA)
+        fs.curvefs("backup", "create", fs.name)
+        box.curvefs("backup", "create", mount)
+        wait_for_expiry("8s")
+        fs.curvefs("restore", "--from", f"dir:{fs.store}", f"{fs.name}-copy")
+        wait_for_expiry("1s")
+        with cluster.fs(box, f"{fs.name}-copy-{child.name}").mount() as restored:
+            assert has_data(restored / "result", DATA)
+
+
+@pytest.mark.long
+def test_fsck_counts_the_copies_between_the_partitions_of_a_fork(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 2)
+
+    def copy(source, target):
+        with open(source, "rb") as reader, open(target, "wb") as writer:
+            assert os.copy_file_range(reader.fileno(), writer.fileno(), len(DATA)) == len(DATA)
+        assert partition_of(source) != partition_of(target)
+
+    with fs.mount() as origin:
+        for name in "ab":
+            (origin / name).mkdir()
+        write_synced(origin / "a/old", DATA)
+        copy(origin / "a/old", origin / "b/old")
+        child = fork(fs, origin, "child")
+    with child.mount() as mount:
+        write_synced(mount / "a/new", DATA)
+        for source, target in ("a/new", "b/new"), ("b/new", "a/new2"), ("a/old", "b/old2"), ("b/old", "a/old2"):
+            copy(mount / source, mount / target)
+        assert child.json("fsck", child.url)["findings"] == []
+        box.curvefs("snapshot", "create", mount / "b", "s")
+        for name in "a/new", "a/new2", "b/new", "a/old", "b/old":
+            (mount / name).unlink()
+    assert child.json("fsck", "--repair", child.url)["repaired"] == 0
+    child.assert_clean_after_gc()
+    with child.mount() as mount:
+        assert all(has_data(mount / name, DATA) for name in ("b/.snapshots/s/new", "a/old2", "b/old2"))
 
 
 @pytest.mark.long

@@ -6,7 +6,6 @@
 #include "common/base/format.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
-#include "common/net/recovery_key.h"
 #include "common/net/token.h"
 #include "tools/admin/access.h"
 #include "tools/admin/file_systems.h"
@@ -47,16 +46,9 @@ Status RestoreFork(Cluster& cluster, const proto::FsInfo& base, const proto::Sna
   if (resumes && !begun->has_restoring()) return restore->restored.push_back(begun->fs_name()), Status();
   tools::OpenBackupOptions options = restore->backups;
   options.id = resumes ? begun->restoring().backup_id() : 0;
-  options.store.fork_number = hold.fork_number();
-  options.store.fork_tag = hold.fork_tag();
-  options.recovery_key = net::RecoveryKeyOfFork(options.recovery_key, hold.fork_tag());
-  options.finds_alternative = false;
-  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackup(Disk::Posix(), options));
+  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackupOfFork(Disk::Posix(), options, hold));
   const fs::BackupReader& reader = *backup.verified.reader;
   *name = restore->name_prefix + reader.image().name();
-  if (backup.settings.fork().number() != hold.fork_number() ||
-      backup.settings.fork().tag() != hold.fork_tag())
-    return {Code::kCorrupt, "its backup is that of another file system"};
 
   tools::ClusterAccess access = base_access;
   if (base.require_token()) {
@@ -126,10 +118,10 @@ Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std
   for (const auto& [id, object] : newest) {
     const auto fork = std::ranges::find_if(all.fs(), [&](const proto::FsInfo& fs) {
       return fs.fork().family_fs_id() == fs::FamilyIdOf(first) &&
-             std::pair(fs.fork().number(), fs.fork().tag()) == id;
+             std::pair(fs.fork().number(), fs.fork().tag()) == id && fs.state() != proto::FS_DELETING;
     });
     const bool exists = fork != all.fs().end();
-    if (exists && (!or_outdated || fork->state() == proto::FS_DELETING)) continue;
+    if (exists && !or_outdated) continue;
     ASSIGN_OR_RETURN(const store::ObjectStat stat, opened.store->Stat(object));
     ASSIGN_OR_RETURN(const auto bytes, opened.store->ReadWhole(object, stat.digest));
     proto::BackupManifest manifest;

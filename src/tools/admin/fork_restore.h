@@ -21,8 +21,8 @@ struct ForkRestore {
 Status RestoreForks(Cluster& cluster, const proto::FsInfo& base, const fs::BackupReader& backup,
                     const tools::ClusterAccess& access, ForkRestore* restore);
 
-// Returns the names of the forks that have backups in the data store of `family`, but that the family lacks.
-// With `or_outdated`, also those whose newest backup their copy in the family does not know.
+// Returns the names of the forks that have backups in the data store of `family`, but that the family lacks
+// or has deleted. With `or_outdated`, also those whose newest backup their copy in the family does not know.
 Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
                                                      fs::ObjectsOptions store, bool or_outdated);
 

@@ -14,7 +14,9 @@
 #include "common/base/fork_objects.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/printable.h"
 #include "common/base/uuid.h"
+#include "common/net/recovery_key.h"
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
@@ -364,6 +366,30 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
                                  FormatTime({intact->manifest->created_ns()}), intact->id);
   }
   return Fail(s.code() == Code::kNotFound ? Code::kCorrupt : s.code(), message);
+}
+
+Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const proto::SnapshotHold& hold) {
+  family.store.fork_number = hold.fork_number();
+  family.store.fork_tag = hold.fork_tag();
+  family.recovery_key = net::RecoveryKeyOfFork(family.recovery_key, hold.fork_tag());
+  family.finds_alternative = false;
+  ASSIGN_OR_RETURN(OpenedBackup backup, OpenBackup(disk, family));
+  if (backup.settings.fork().number() != hold.fork_number() ||
+      backup.settings.fork().tag() != hold.fork_tag())
+    return Fail(Code::kCorrupt, "its backup is that of another file system");
+  return backup;
+}
+
+Status VerifyBackupsOfForks(Disk& disk, const OpenBackupOptions& family, const fs::BackupReader& base) {
+  for (const proto::SnapshotHold& hold : base.forks()) {
+    const auto fork = OpenBackupOfFork(disk, family, hold);
+    if (!fork && fork.error() == Code::kNotFound) continue;  // It has just been deleted.
+    if (!fork)
+      return {fork.error().code(),
+              fmt::format("in a fork of '{}', {}", ToPrintable(base.image().name()), fork.error().message())};
+    RETURN_IF_ERROR(VerifyBackupsOfForks(disk, family, *fork->verified.reader));
+  }
+  return {};
 }
 
 }  // namespace curvefs::tools

@@ -83,5 +83,10 @@ struct OpenBackupOptions {
 // Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt,
 // and with `finds_alternative` it names the newest intact one.
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options);
+// Likewise for a fork that a backup of its base has selected. `family` is as for the first file system of the
+// family, except that its id is that of the fork's backup.
+Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const proto::SnapshotHold& hold);
+// Verifies the backups of the forks that `base` has selected, and of theirs. `family.id` must be 0.
+Status VerifyBackupsOfForks(Disk& disk, const OpenBackupOptions& family, const fs::BackupReader& base);
 
 }  // namespace curvefs::tools

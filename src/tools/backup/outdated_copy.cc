@@ -6,6 +6,7 @@
 #include "common/base/format.h"
 #include "meta/model/keys.h"
 #include "meta/proto/metaserver.pb.h"
+#include "tools/backup/import.h"
 #include "tools/fsck/offline.h"
 
 namespace curvefs::tools {
@@ -28,9 +29,23 @@ Status CheckCopyIsCurrent(store::ObjectStore& store,
               newest)};
 }
 
+Status CheckHasNoForks(store::ObjectStore& store) {
+  ASSIGN_OR_RETURN(const ForkBackups forks, ListBackupsOfForks(store));
+  if (forks.empty()) return {};
+  return {
+      Code::kNotPermitted,
+      "the data store has backups of forks, which a standalone owner would destroy; restore into a cluster, "
+      "or restore without --takeover and give the forks up with 'curvefs takeover --force'"};
+}
+
 Status CheckCopyIsCurrent(Disk& disk, const std::string& path) {
   ASSIGN_OR_RETURN(const auto dir, fs::FsDir::Open(disk, path, fs::FsDir::Create::kNo, {},
                                                    {.command = "takeover"}, /*read_only=*/true));
+  if (const fs::StoreUrl& url = dir->description().url; url.in_s3()) {
+    ASSIGN_OR_RETURN(const auto family,
+                     fs::OpenObjects(disk, *dir, url, {.with_forks = true}, fs::ObjectsUse::kRead));
+    RETURN_IF_ERROR(CheckHasNoForks(*family.store));
+  }
   ASSIGN_OR_RETURN(const auto objects, OpenOfflineObjects(disk, *dir, /*write=*/false, {}));
   return CheckCopyIsCurrent(*objects, [&]() -> Result<std::string> {
     ASSIGN_OR_RETURN(const auto metadata, OfflineStore::Open(disk, *dir, {.truncate_at_corruption = true}));

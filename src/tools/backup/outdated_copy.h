@@ -14,7 +14,10 @@ namespace curvefs::tools {
 // `read_catalog` returns its encoded SnapshotCatalog, or an empty string if there is none.
 Status CheckCopyIsCurrent(store::ObjectStore& store,
                           const std::function<Result<std::string>()>& read_catalog);
-// The same for the unmounted standalone file system in `path`.
+// The same for the unmounted standalone file system in `path`. It also applies CheckHasNoForks.
 Status CheckCopyIsCurrent(Disk& disk, const std::string& path);
+// Returns kNotPermitted if the store has backups of forks, which a standalone owner would destroy. `store`
+// must have been opened with ObjectsOptions::with_forks.
+Status CheckHasNoForks(store::ObjectStore& store);
 
 }  // namespace curvefs::tools

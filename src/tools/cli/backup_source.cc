@@ -28,7 +28,7 @@ void BackupSource::AddStoreOptions(Command& command) {
   AddS3CaOption(command, &store.s3_ca);
 }
 
-Result<tools::OpenedBackup> BackupSource::Open(tools::OpenBackupOptions options) const {
+Result<tools::OpenedBackup> BackupSource::Open(tools::OpenBackupOptions options, bool verifies_forks) const {
   options.store = store;
   ASSIGN_OR_RETURN(options.secret, fs::ReadSecret(Disk::Posix(), passphrase_file, rsa_key_file,
                                                   std::getenv(fs::kPassphraseVariable)));
@@ -40,7 +40,11 @@ Result<tools::OpenedBackup> BackupSource::Open(tools::OpenBackupOptions options)
     progress.ShowCount(records, 0, "records");
     return Status();
   };
-  return tools::OpenBackup(Disk::Posix(), options);
+  ASSIGN_OR_RETURN(tools::OpenedBackup backup, tools::OpenBackup(Disk::Posix(), options));
+  options.id = 0;
+  if (verifies_forks && !backup.superseded)
+    RETURN_IF_ERROR(tools::VerifyBackupsOfForks(Disk::Posix(), options, *backup.verified.reader));
+  return backup;
 }
 
 Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlFields& arguments) const {
@@ -56,7 +60,8 @@ Result<std::vector<fs::ControlFields>> BackupSource::List(const fs::ControlField
     if (fs::FieldOr<uint64_t>(arguments, "id", backup.id) != backup.id) continue;
     rows.push_back(fs::BackupFields(backup));
     if (!backup.manifest || !fs::FlagIn(arguments, "verify")) continue;
-    const Status verified = StatusOnly(Open({.id = backup.id, .finds_alternative = false}));
+    const Status verified = StatusOnly(
+        Open({.id = backup.id, .finds_alternative = false, .with_forks = true}, /*verifies_forks=*/true));
     if (verified.code() != Code::kCorrupt) RETURN_IF_ERROR(verified);
     if (!verified.ok()) rows.back()["error"] = verified.message();
   }

@@ -16,8 +16,9 @@ struct BackupSource {
   void AddKeyOptions(Command& command);
   void AddStoreOptions(Command& command);
 
-  // Calls tools::OpenBackup with this store and these keys, and shows the progress.
-  Result<tools::OpenedBackup> Open(tools::OpenBackupOptions options) const;
+  // Calls tools::OpenBackup with this store and these keys, and shows the progress. With `verifies_forks`,
+  // the newest backup is intact only if the newest backups of its forks are.
+  Result<tools::OpenedBackup> Open(tools::OpenBackupOptions options, bool verifies_forks = false) const;
   // Returns the rows that a mount would report for the control command "backup_list" with these arguments.
   Result<std::vector<fs::ControlFields>> List(const fs::ControlFields& arguments) const;
 

@@ -24,6 +24,7 @@
 #include "tools/admin/fork_restore.h"
 #include "tools/admin/replicas.h"
 #include "tools/backup/dump.h"
+#include "tools/backup/outdated_copy.h"
 #include "tools/cli/backup_source.h"
 #include "tools/cli/commands.h"
 #include "tools/cli/common_options.h"
@@ -91,6 +92,12 @@ Status ImportIntoDirectory(ImportArgs& args, tools::Original original) {
     ASSIGN_OR_RETURN(original.description.engine, fs::ParseEngine(args.engine));
   }
   const bool shared_store = args.store.data && !args.store.data->starts_with(fs::kDirectoryData);
+  if (args.takeover && shared_store && original.backup != nullptr) {
+    fs::ObjectsOptions family = args.store;
+    family.with_forks = true;
+    ASSIGN_OR_RETURN(const auto store, fs::OpenStoreOfUnknownFs(Disk::Posix(), family));
+    RETURN_IF_ERROR(tools::CheckHasNoForks(*store));
+  }
   std::string key = args.recovery_key;
   if (!original.standalone_dump) {
     original.description.url = {.data = *args.store.data};
@@ -148,6 +155,20 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
   return admin::FinishRestore(cluster, fs.fs_name(), original.settings);
 }
 
+// The owner of a data store deletes the objects that only a missing fork has inherited.
+Status CheckAllForksRestored(admin::Cluster& cluster, const std::string& name, const ImportArgs& args) {
+  const auto left =
+      admin::FindForksLeftBehind(cluster, name, {.s3_ca = args.store.s3_ca}, /*or_outdated=*/false);
+  if (!left)
+    return {left.error().code(),
+            "cannot check whether all forks have been restored: " + left.error().message()};
+  if (left->empty()) return {};
+  return {Code::kNotPermitted,
+          fmt::format("these forks have backups, but were not restored: {}. A fork needs an unused name, an "
+                      "intact backup, and a backup of its origin that is newer than the fork",
+                      absl::StrJoin(*left, ", "))};
+}
+
 // After a failure that a restore cannot continue from, the file system is deleted again, without its data.
 Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original) {
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(args.cluster));
@@ -174,17 +195,8 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   if (const auto& forks = args.forks.restored; !forks.empty())
     args.Report({{"forks", forks}},
                 fmt::format("restored {}; see 'curvefs fork list {}'", CountOf(forks.size(), "fork"), name));
-  if (const auto left =
-          admin::FindForksLeftBehind(cluster, name, {.s3_ca = args.store.s3_ca}, /*or_outdated=*/false);
-      !left) {
-    PrintWarning("cannot check whether all forks have been restored: " + left.error().message());
-  } else if (!left->empty()) {
-    PrintWarning(
-        fmt::format("these forks have backups, but were not restored, because each also needs a backup of "
-                    "its origin that is "
-                    "newer than the fork; their objects stay in the data store: {}",
-                    absl::StrJoin(*left, ", ")));
-  }
+  const Status has_all_forks = CheckAllForksRestored(cluster, name, args);
+  if (!has_all_forks.ok() && !args.takeover) PrintWarning(has_all_forks.message());
   const bool invites = NewInvitation(cluster).has_value();
   if (!access.token.empty() && !invites)
     args.Report({{"token", access.token}},
@@ -194,6 +206,12 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
                     access.token);
   ReportReplica(args, original.settings, name);
   if (admin::UsesRecoveryKey(fs) && args.recovery_key.empty()) AnnounceRecoveryKey(cluster, name);
+  if (args.takeover && !has_all_forks.ok())
+    return {
+        has_all_forks.code(),
+        fmt::format("{}. A takeover would destroy them, so '{}' is read-only. Either delete it and its forks "
+                    "and restore again, or give them up with 'curvefs takeover --force {}'",
+                    has_all_forks.message(), name, name)};
   if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(source, access));
   ReportOwnership(args, source);
   if (!invites && args.share_keys && original.settings.shares_keys() && fs.has_s3()) {

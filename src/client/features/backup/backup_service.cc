@@ -1,8 +1,8 @@
 #include "client/features/backup/backup_service.h"
 
 #include <algorithm>
+#include <set>
 
-#include "client/features/backup/backup_reader.h"
 #include "client/features/backup/backup_records.h"
 #include "client/features/backup/replica.h"
 #include "common/base/format.h"
@@ -163,13 +163,27 @@ Status BackupService::Merge(Target target) {
   });
 }
 
+Result<ForkFilter> BackupService::SelectExistingForks(const BackupSite& site,
+                                                      const proto::SnapshotCatalog& catalog) {
+  // BackupReader cannot tell which versions of a fork its own forks need.
+  if (site.settings.image().fork_number() != 0) return nullptr;
+  ASSIGN_OR_RETURN(const proto::SnapshotCatalog current, WithHolds(site.client, catalog));
+  std::set<std::pair<uint32_t, uint32_t>> forks;
+  for (const proto::SnapshotHold& hold : current.hold()) forks.emplace(hold.fork_number(), hold.fork_tag());
+  return [forks = std::move(forks)](const proto::SnapshotHold& hold) {
+    return forks.contains({hold.fork_number(), hold.fork_tag()});
+  };
+}
+
 Status BackupService::VerifyNewest(const BackupSite& site, uint64_t* backup_id) {
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog catalog, client::ReadCatalog(client_));
   const auto backups = BackupsIn(catalog, site.replica_id());
   if (backups.empty()) return {};
   *backup_id = backups.back()->backup_id();
   ASSIGN_OR_RETURN(const std::vector<Archive> archives, ListArchives(site.store));
-  ASSIGN_OR_RETURN(const auto reader, BackupReader::Open(site.store, archives, *backup_id, site.keys));
+  ASSIGN_OR_RETURN(const ForkFilter with_fork, SelectExistingForks(site, catalog));
+  ASSIGN_OR_RETURN(const auto reader,
+                   BackupReader::Open(site.store, archives, *backup_id, site.keys, with_fork));
   ASSIGN_OR_RETURN(MissingObjects missing,
                    reader->Verify(until_cancelled_, [](auto, auto) { return Status(); }));
   if (missing.examples.empty()) return {};

@@ -6,6 +6,7 @@
 #include <memory>
 
 #include "client/features/backup/backup.h"
+#include "client/features/backup/backup_reader.h"
 #include "client/stores/objects.h"
 
 namespace curvefs::fs {
@@ -60,6 +61,9 @@ class BackupService {
   // Verifies the newest backup. In a replica, it also copies missing objects, and deletes unneeded ones.
   // Returns kCorrupt if the backup could not be restored.
   Status Drill(Target target);
+  // Selects the forks whose inherited objects a verification must find. Those of a deleted fork may be gone.
+  static Result<ForkFilter> SelectExistingForks(const BackupSite& site,
+                                                const proto::SnapshotCatalog& catalog);
   // Records the result of verifying a backup: kNotFound for missing objects, and kCorrupt for a damaged
   // archive.
   Status RecordVerification(uint64_t replica_id, uint64_t backup_id, const Status& result);

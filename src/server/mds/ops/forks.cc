@@ -16,6 +16,8 @@ using Private = proto::ForkInfo::Private;
 
 constexpr size_t kMaxForkPartitions = 80;  // Their rows must fit into one transaction.
 constexpr uint64_t kMaxTtlSeconds = uint64_t{3650} * 86'400;
+// A mount may have protected the original beyond its expiry. The operator needs time to mount the copy.
+constexpr int64_t kMinRestoredLifetimeSeconds = 86'400;
 
 Status CheckForkable(const State& state, const OpContext& context, const proto::FsInfo& base) {
   if (base.has_volume())
@@ -84,6 +86,8 @@ Result<proto::ForkInfo> DescribeFork(OpContext& context, const proto::CreateFork
     info.set_token_hash(request.token_hash());
     info.set_read_only_keys(of_base.read_only_keys() || (creator != nullptr && creator->read_only()));
     info.set_path(request.path());
+  } else if (fork.expires_s() != 0) {
+    fork.set_expires_s(std::max(fork.expires_s(), context.now_s() + kMinRestoredLifetimeSeconds));
   }
   if (creator != nullptr && creator->confined()) {
     if (creator->subdir() != "/" && !(request.path() + "/").starts_with(creator->subdir() + "/"))
