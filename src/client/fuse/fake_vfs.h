@@ -93,7 +93,9 @@ class FakeKernelCache : public vfs::KernelCache, public CallRecorder {
   bool HasRemoved(InodeId) override { return true; }
   void BeginExtension(InodeId) override {}
   void EndExtension(InodeId) override {}
-  void BeginGrowth(const vfs::StalePages&) override {}
+  bool BeginGrowth(const vfs::StalePages& stale) override {
+    return stale.truncated_from == 0 && stale.length > 0;
+  }
   bool TakeOverwrittenProgram(const meta::Inode&) override { return false; }
   bool TruncatedSince(const vfs::StalePages&) override { return false; }
   void NotePagesInvalidated(const vfs::StalePages&) override {}

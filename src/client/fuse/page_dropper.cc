@@ -86,9 +86,8 @@ void PageDropper::DropStalePages(const vfs::StalePages& stale, std::function<voi
     vfs_.kernel_cache().BeginExtension(inode);
     if (stale.ranges.empty()) Drop(inode, 0, 0);
     for (const auto& range : stale.ranges) Drop(inode, range.begin, range.size());
-    vfs_.kernel_cache().BeginGrowth(stale);
+    const bool raises = vfs_.kernel_cache().BeginGrowth(stale);
     const auto raise = [&] { RaiseLength(fd_, inode, stale.length); };
-    const bool raises = stale.truncated_from == 0 && stale.length > 0;
     const bool is_current = raises ? Notify(inode, /*spares_reads=*/true, raise, &stale)
                                    : !vfs_.kernel_cache().TruncatedSince(stale);
     // Only read-ahead can be refused without an error.

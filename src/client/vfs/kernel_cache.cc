@@ -255,15 +255,20 @@ void KernelCacheImpl::EndExtension(InodeId inode) {
   if (const NodeRef node = nodes_.Find(inode)) node->WithPages(std::mem_fn(&KernelPages::EndExtension));
 }
 
-void KernelCacheImpl::BeginGrowth(const StalePages& stale) {
+bool KernelCacheImpl::BeginGrowth(const StalePages& stale) {
   // A reader takes its pages before it checks the length, and the old last page ends in zeros.
-  if (stale.grows) SleepFor(std::chrono::milliseconds(1));
+  constexpr Duration kReaderDelay = std::chrono::milliseconds(1);
+  if (stale.grows) SleepFor(kReaderDelay);
+  const bool raises = stale.truncated_from == 0 && stale.length > 0;
   const NodeRef node = stale.ranges.empty() ? nodes_.Find(stale.inode) : NodeRef();
-  if (!node) return;
+  if (!node) return raises;
   AwaitTruncation(*node, stale.length);
-  node->WithPages([&](KernelPages& pages) {
+  const bool has_become_growth = node->WithPages([&](KernelPages& pages) {
     if (!pages.TruncatedSince(stale)) pages.ExpectLength(stale.length);
+    return pages.HasBecomeGrowth(stale);
   });
+  if (has_become_growth) SleepFor(kReaderDelay);
+  return raises || has_become_growth;
 }
 
 bool KernelCacheImpl::TakeOverwrittenProgram(const meta::Inode& now) {

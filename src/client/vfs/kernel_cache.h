@@ -50,7 +50,7 @@ class KernelCacheImpl final : public KernelCache {
   bool HasRemoved(InodeId inode) override;
   void BeginExtension(InodeId inode) override;
   void EndExtension(InodeId inode) override;
-  void BeginGrowth(const StalePages& stale) override;
+  bool BeginGrowth(const StalePages& stale) override;
   bool TakeOverwrittenProgram(const meta::Inode& now) override;
   bool TruncatedSince(const StalePages& stale) override;
   void NotePagesInvalidated(const StalePages& stale) override;

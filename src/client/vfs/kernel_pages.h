@@ -49,6 +49,12 @@ class KernelPages {
   std::optional<StalePages> FindStalePages(const meta::Inode& inode) const;
   bool TruncatedSince(const StalePages& stale) const;
   void NotePagesInvalidated(const StalePages& stale);
+  // Returns whether `stale` was a truncation, but the kernel has since received an older, even smaller
+  // length. This happens if a short read was in flight. The kernel would then never ask for the bytes in
+  // between.
+  bool HasBecomeGrowth(const StalePages& stale) const {
+    return stale.truncated_from > 0 && length_ < stale.length && !TruncatedSince(stale);
+  }
   bool GrowsOverStalePages(const meta::Inode& inode) const;
   // Returns whether the pages are known to be of this version or of a later one.
   bool Includes(uint64_t version) const { return version_ != kUnknown && version_ >= version; }

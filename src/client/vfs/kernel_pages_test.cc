@@ -66,6 +66,18 @@ TEST_F(KernelPagesTest, ReadOfALaterVersionIsATruncationOnlyIfItEndsEarlier) {
   }
 }
 
+TEST_F(KernelPagesTest, TruncationBecomesAGrowthWhenAnOlderReadFindsASmallerLength) {
+  const auto stale = pages_.FindStalePages(At(9, 60)).value();
+  ASSERT_EQ(stale.truncated_from, 100u);
+  EXPECT_FALSE(pages_.HasBecomeGrowth(stale));
+  KernelPages::ShortRead read{.range = {0, 4096}, .end = 40, .version = 8};
+  pages_.BeginShortRead(&read);
+  pages_.AdmitShortRead(read, {});
+  EXPECT_TRUE(pages_.HasBecomeGrowth(stale));
+  pages_.NoteAttributes(At(10, 20));
+  EXPECT_FALSE(pages_.HasBecomeGrowth(stale)) << "a newer length must not be undone";
+}
+
 TEST_F(KernelPagesTest, AnyLengthIsAGrowthWhenTheKernelsIsUnknown) {
   pages_.ForgetLength();
   EXPECT_TRUE(pages_.GrowsOverStalePages(At(7)));

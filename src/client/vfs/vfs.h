@@ -254,8 +254,9 @@ class KernelCache {
   virtual void BeginExtension(InodeId inode) = 0;
   virtual void EndExtension(InodeId inode) = 0;
   // Call between dropping the pages and raising the length. Waits briefly for the processes that could undo
-  // the growth, or apply it to a page that they have taken before.
-  virtual void BeginGrowth(const StalePages& stale) = 0;
+  // the growth, or apply it to a page that they have taken before. Returns false if the length must not be
+  // raised, because the kernel has a larger one, which only a short read can lower.
+  virtual bool BeginGrowth(const StalePages& stale) = 0;
   // Call before replying with an entry. Returns true once after another mount has overwritten a program that
   // is running. The kernel must then get a new generation of the inode, so that the program retains its
   // pages.

@@ -347,8 +347,7 @@ void CachedFile::DropStalePages(const vfs::StalePages& stale) {
   vfs::KernelCache& cache = vfs().kernel_cache();
   if (stale.ranges.empty()) Invalidate();
   for (const data::Range& range : stale.ranges) Invalidate(range.begin, range.end);
-  cache.BeginGrowth(stale);
-  const bool raises = stale.truncated_from == 0 && stale.length > 0;
+  const bool raises = cache.BeginGrowth(stale);
   if (raises) cache.BeginInvalidation(id_);
   const PageLock lock(*this);
   if (raises) cache.EndInvalidation(id_, /*spares_reads=*/true);
