@@ -1,4 +1,5 @@
 """Forks, alone and together with the other features. See docs/forks.md."""
+import datetime
 import errno
 import itertools
 import os
@@ -295,6 +296,9 @@ def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
     fs.curvefs("backup", "create", fs.name)
     time.sleep(3)  # The health check compares seconds.
     child = fork(fs, fs.name, "child")
+    fs.curvefs("dump", fs.name, box / "dump", says="omits the forks")
+    fs.curvefs("load", box / "dump", "loaded")
+    fs.curvefs("takeover", "loaded", code=ANY_FAILURE, says=child.name)
     fs.curvefs("backup", "create", child.name, says="its origin also needs")
     private_cluster.wait_for_finding("backups", object=child.name, cause="older than the fork")
     fs.curvefs(*restore, "without", says=f"not restored.*{child.name}")
@@ -303,15 +307,18 @@ def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
     fs.curvefs("backup", "create", fs.name)
     private_cluster.wait_until_healthy()
     fs.curvefs(*restore, "outdated")
+    newest = box.json("backup", "list", f"dir:{fs.store}")[-1]["id"]
+    before = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+    time.sleep(2)  # --at compares seconds.
     with child.mount() as mount:
         write_synced(mount / "later", DATA)
         box.curvefs("backup", "create", mount)
     fs.curvefs("takeover", "outdated", code=ANY_FAILURE, says=child.name)
+    fs.curvefs(*restore, "--at", before, "--takeover", "earlier", code=ANY_FAILURE, says=child.name)
     fs.curvefs(*restore, "drill")
     fs.curvefs("fork", "delete", f"drill-{child.name}")
     fs.curvefs("takeover", "drill", code=ANY_FAILURE, says=child.name)
-    fs.curvefs(*restore, "current")
-    fs.curvefs("takeover", "current")
+    fs.curvefs(*restore, "--backup", newest, "--takeover", "current")
     with private_cluster.fs(box, f"current-{child.name}").mount() as mount:
         write_synced(mount / "after", DATA)
         assert has_data(mount / "later", DATA)
@@ -319,8 +326,8 @@ def test_recovery_reports_what_it_lacks_of_a_fork(box, private_cluster):
 
 @pytest.mark.long
 @pytest.mark.parametrize("lost", ["inherited", "own"])
-def test_verification_and_takeover_notice_a_damaged_fork(box, cluster, lost):
-    fs = cluster.create_fs(box)
+def test_verification_and_takeover_notice_a_damaged_fork(box, private_cluster, lost):
+    fs = private_cluster.create_fs(box)
     store, sizes = f"dir:{fs.store}", {"inherited": 400_000, "own": 700_000}
     with fs.mount() as origin:
         write_synced(origin / "inherited", DATA[:sizes["inherited"]])
@@ -341,8 +348,8 @@ def test_verification_and_takeover_notice_a_damaged_fork(box, cluster, lost):
 
 
 @pytest.mark.long
-def test_restore_spares_a_fork_that_has_outlived_its_ttl(box, cluster):
-    fs = cluster.create_fs(box)
+def test_restore_spares_a_fork_that_has_outlived_its_ttl(box, private_cluster):
+    fs = private_cluster.create_fs(box)
     child = fork(fs, fs.name, "child", "--ttl", "8s")
 
     def wait_for_expiry(ttl):
@@ -356,7 +363,7 @@ def test_restore_spares_a_fork_that_has_outlived_its_ttl(box, cluster):
         wait_for_expiry("8s")
         fs.curvefs("restore", "--from", f"dir:{fs.store}", f"{fs.name}-copy")
         wait_for_expiry("1s")
-        with cluster.fs(box, f"{fs.name}-copy-{child.name}").mount() as restored:
+        with private_cluster.fs(box, f"{fs.name}-copy-{child.name}").mount() as restored:
             assert has_data(restored / "result", DATA)
 
 
@@ -443,6 +450,11 @@ def test_servers_replicate_a_fork_of_imported_data(box, private_cluster, s3):
         assert Prefix(s3, "exported")["imported"] == DATA
         (mount / "imported").unlink()
         expected = scramble(mount, "c")
+        nested = fork(child, mount, "nested")
+    with nested.mount() as mount:
+        (mount / "imported").write_bytes(b"other data")
+        box.curvefs("export", mount, source.url, "--overwrite", code=ANY_FAILURE, says="origin of this fork")
+    fs.curvefs("fork", "delete", nested.name)
     child.fsck()
     copies = (f"copy{i}" for i in itertools.count())
 

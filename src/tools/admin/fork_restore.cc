@@ -103,25 +103,33 @@ Status RestoreForks(Cluster& cluster, const proto::FsInfo& base, const fs::Backu
   return {};
 }
 
-Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
-                                                     fs::ObjectsOptions store, bool or_outdated) {
+Result<std::set<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
+                                                  fs::ObjectsOptions store) {
   ASSIGN_OR_RETURN(const proto::FsInfo first, fs::FindFs(cluster.mds(), family));
-  std::vector<std::string> names;
+  std::set<std::string> names;
   if (first.has_volume()) return names;
+  ASSIGN_OR_RETURN(const auto all, ListFileSystems(cluster));
+  std::set<uint32_t> families_in_store;
+  std::map<std::pair<uint32_t, uint32_t>, const proto::FsInfo*> members;  // By number and tag.
+  for (const proto::FsInfo& fs : all.fs()) {
+    if (!fs.has_fork() && fs::StoreUuidOf(fs) == fs::StoreUuidOf(first) &&
+        fs::DataStoreText(fs) == fs::DataStoreText(first))
+      families_in_store.insert(fs.fs_id());
+    if (fs.fork().family_fs_id() == fs::FamilyIdOf(first) && fs.state() != proto::FS_DELETING)
+      members[{fs.fork().number(), fs.fork().tag()}] = &fs;
+  }
+  // The original may still run in this cluster, and its forks need not have backups.
+  for (const proto::FsInfo& fs : all.fs()) {
+    if (families_in_store.contains(fs.fork().family_fs_id()) && fs.state() != proto::FS_DELETING &&
+        !members.contains({fs.fork().number(), fs.fork().tag()}))
+      names.insert(fs.fs_name());
+  }
   store.with_forks = true;
   ASSIGN_OR_RETURN(const auto opened, fs::OpenDataStore(Disk::Posix(), first, store, /*read_only=*/true));
   ASSIGN_OR_RETURN(const auto newest, tools::ListBackupsOfForks(*opened.store));
   if (newest.empty()) return names;
-  ASSIGN_OR_RETURN(const auto all, ListFileSystems(cluster));
-  ASSIGN_OR_RETURN(const ClusterReport report,
-                   or_outdated ? CollectClusterReport(cluster, Verification::kNone) : ClusterReport());
+  ASSIGN_OR_RETURN(const ClusterReport report, CollectClusterReport(cluster, Verification::kNone));
   for (const auto& [id, object] : newest) {
-    const auto fork = std::ranges::find_if(all.fs(), [&](const proto::FsInfo& fs) {
-      return fs.fork().family_fs_id() == fs::FamilyIdOf(first) &&
-             std::pair(fs.fork().number(), fs.fork().tag()) == id && fs.state() != proto::FS_DELETING;
-    });
-    const bool exists = fork != all.fs().end();
-    if (exists && !or_outdated) continue;
     ASSIGN_OR_RETURN(const store::ObjectStat stat, opened.store->Stat(object));
     ASSIGN_OR_RETURN(const auto bytes, opened.store->ReadWhole(object, stat.digest));
     proto::BackupManifest manifest;
@@ -129,9 +137,10 @@ Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std
     if (!manifest.ParseFromString(std::string(bytes->data(), bytes->size())) ||
         !image.ParseFromString(manifest.image()))
       continue;
-    if (!exists || DescribeBackups(report, *fork, /*of_replica=*/false).value_or(BackupState()).snapshot <
-                       manifest.snapshot_id())
-      names.push_back(ToPrintable(image.name()));
+    if (!members.contains(id) ||
+        DescribeBackups(report, *members.at(id), /*of_replica=*/false).value_or(BackupState()).snapshot <
+            manifest.snapshot_id())
+      names.insert(ToPrintable(image.name()));
   }
   return names;
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 
 #include "tools/admin/cluster.h"
@@ -21,9 +22,10 @@ struct ForkRestore {
 Status RestoreForks(Cluster& cluster, const proto::FsInfo& base, const fs::BackupReader& backup,
                     const tools::ClusterAccess& access, ForkRestore* restore);
 
-// Returns the names of the forks that have backups in the data store of `family`, but that the family lacks
-// or has deleted. With `or_outdated`, also those whose newest backup their copy in the family does not know.
-Result<std::vector<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
-                                                     fs::ObjectsOptions store, bool or_outdated);
+// Returns the names of the forks that a takeover by `family` would damage. These have a backup in its data
+// store that the family does not know, or belong to another copy of the family in this cluster and are
+// missing from this one.
+Result<std::set<std::string>> FindForksLeftBehind(Cluster& cluster, const std::string& family,
+                                                  fs::ObjectsOptions store);
 
 }  // namespace curvefs::admin

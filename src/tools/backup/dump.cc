@@ -9,6 +9,7 @@
 #include "client/local_state/token_file.h"
 #include "common/base/format.h"
 #include "common/base/json.h"
+#include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/base/uuid.h"
 #include "meta/copyset/space.h"
@@ -437,11 +438,14 @@ Status WriteDump(const kv::View& view, FsId fs, Original header, std::ostream& o
   RETURN_IF_ERROR(MapHeader(f, header, source.empty() ? kDumpVersion : kDumpVersionWithImports));
   out << first.dump() << '\n';
   uint64_t pairs = 0;
+  bool has_forks = false;
   RETURN_IF_ERROR(view.Scan("", "", [&](std::string_view key, std::string_view value) {
-    if (meta::KindOfKey(key) == meta::KeyKind::kHold) return true;  // The dump has no forks.
+    if (meta::KindOfKey(key) == meta::KeyKind::kHold) return has_forks = true;
     ++pairs;
     return static_cast<bool>(out << PairToJson(key, value) << '\n');
   }));
+  if (has_forks)
+    LogWarning("the dump omits the forks, which a takeover would destroy; move them with backups instead");
   out << Json{{"kind", "end"}, {"pairs", pairs}}.dump() << '\n';
   return out.flush() ? Status() : FromErrno(errno != 0 ? errno : EIO, "write the dump");
 }

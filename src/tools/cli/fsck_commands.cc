@@ -267,13 +267,11 @@ Status CheckForksAreCurrent(const TakeoverArgs& args) {
   ASSIGN_OR_RETURN(admin::Cluster cluster, admin::Cluster::Connect(family.cluster));
   fs::ObjectsOptions store{.s3_ca = args.access.s3_ca};
   if (!args.access.data.empty()) store.data = fs::AbsoluteStoreUrl(args.access.data);
-  ASSIGN_OR_RETURN(const auto left,
-                   admin::FindForksLeftBehind(cluster, family.fs, store, /*or_outdated=*/true));
+  ASSIGN_OR_RETURN(const auto left, admin::FindForksLeftBehind(cluster, family.fs, store));
   if (left.empty()) return {};
   return {Code::kNotPermitted,
-          fmt::format("the data store has backups of forks that this copy does not know, and which may have "
-                      "newer files: {}; restore "
-                      "them with 'curvefs restore --takeover', or pass --force to give those files up",
+          fmt::format("this copy lacks these forks, or their newest backups: {}; restore them with 'curvefs "
+                      "restore --takeover', or pass --force to give those files up",
                       absl::StrJoin(left, ", "))};
 }
 

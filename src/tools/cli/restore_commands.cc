@@ -157,15 +157,14 @@ Status FillClusterFs(admin::Cluster& cluster, const proto::FsInfo& fs, const too
 
 // The owner of a data store deletes the objects that only a missing fork has inherited.
 Status CheckAllForksRestored(admin::Cluster& cluster, const std::string& name, const ImportArgs& args) {
-  const auto left =
-      admin::FindForksLeftBehind(cluster, name, {.s3_ca = args.store.s3_ca}, /*or_outdated=*/false);
+  const auto left = admin::FindForksLeftBehind(cluster, name, {.s3_ca = args.store.s3_ca});
   if (!left)
     return {left.error().code(),
             "cannot check whether all forks have been restored: " + left.error().message()};
   if (left->empty()) return {};
   return {Code::kNotPermitted,
-          fmt::format("these forks have backups, but were not restored: {}. A fork needs an unused name, an "
-                      "intact backup, and a backup of its origin that is newer than the fork",
+          fmt::format("these forks were not restored, or not from their newest backups: {}. A fork needs an "
+                      "unused name, an intact backup, and a backup of its origin that is newer than the fork",
                       absl::StrJoin(*left, ", "))};
 }
 
@@ -209,7 +208,7 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   if (args.takeover && !has_all_forks.ok())
     return {
         has_all_forks.code(),
-        fmt::format("{}. A takeover would destroy them, so '{}' is read-only. Either delete it and its forks "
+        fmt::format("{}. A takeover would damage them, so '{}' is read-only. Either delete it and its forks "
                     "and restore again, or give them up with 'curvefs takeover --force {}'",
                     has_all_forks.message(), name, name)};
   if (args.takeover) RETURN_IF_ERROR(tools::TakeOverClusterStore(source, access));
@@ -400,7 +399,8 @@ Status RunRestore(RestoreArgs args) {
   args.forks.backups.secret = backup.secret;
   args.forks.backups.recovery_key = backup.keys.recovery;
   args.forks.backups.progress = [](uint64_t) { return Status(); };
-  if (args.backup_id != 0) args.forks.backups.at = created;
+  // An idle origin gets no further backups, so its newest one can be much older than those of its forks.
+  if (args.backup_id != 0 && backup.superseded) args.forks.backups.at = created;
   if (!args.dir.empty() && reader.omitted_forks() > 0)
     PrintWarning("the file system has forks, which only a restore into a cluster includes");
   if (const Status& s = backup.verified.missing; !s.ok())

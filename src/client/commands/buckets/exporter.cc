@@ -74,7 +74,7 @@ class TemporarySnapshot {
 // Fails if a file, live or in a snapshot, has imported data below the prefix. An object with the same key
 // shows that, whatever name the server has, and even if the file needs an earlier version of it.
 Status CheckNotImported(FileSystem& fs, const cloud::Location& target, const ObjectVersions& objects,
-                        TemporarySnapshot& present) {
+                        bool overwrites, TemporarySnapshot& present) {
   const std::string prefix = target.ToString() + "/";
   std::map<uint64_t, std::string> overlapping;
   ASSIGN_OR_RETURN(const auto sources, fs.buckets().ListSources());
@@ -83,6 +83,12 @@ Status CheckNotImported(FileSystem& fs, const cloud::Location& target, const Obj
     if (url.starts_with(prefix) || prefix.starts_with(url)) overlapping[source.id()] = url;
   }
   if (overlapping.empty() || objects.empty()) return {};
+  // A fork cannot see which objects its origin and the other forks still need.
+  if (overwrites && fs.is_fork())
+    return {Code::kInvalid,
+            fmt::format("{} is the source of an import that the origin of this fork may still "
+                        "use; export to another prefix",
+                        target.ToString())};
   const auto check = [&](std::string_view value, const char* owner) -> Status {
     const auto object =
         ForeignObject::Decode(meta::DecodeChunk(InodeId(), 0, value).value_or(meta::ChunkRecord()).foreign);
@@ -152,7 +158,7 @@ class Exporter {
       return transfer_.status().ok();
     }));
     RETURN_IF_ERROR(transfer_.status());
-    RETURN_IF_ERROR(CheckNotImported(fs_, bucket_.location, objects_, present_));
+    RETURN_IF_ERROR(CheckNotImported(fs_, bucket_.location, objects_, options_.overwrite, present_));
     ASSIGN_OR_RETURN(const auto top, fs_.snapshot_meta().OriginOf(options_.top));
     RETURN_IF_ERROR(LoadState(top.inode));
     ASSIGN_OR_RETURN(snapshot_, top.snapshot ? top.snapshot : present_.Get());
