@@ -26,6 +26,7 @@ void Kernel::Attach(vfs::Vfs& vfs, bool restarted, bool crashed) {
   notices_.clear();
   name_changes_in_progress_ = running_jobs_ = 0;
   restarted_ = restarted;
+  if (restarted) last_slow_notice_ = os::Now();  // No process has handled the notices meanwhile.
   paused_ = true;
   for (const auto& [inode, file] : files_) file->NoteRestart();
 
