@@ -191,7 +191,7 @@ class MetaserverReplies : public metaserver::ThreeServers {
       options.routes.copysets[copyset] = {proxies.back()->address()};
     }
     const auto meta = ClusterMeta::Open(std::move(options));
-    if (!meta) return;  // The leader has changed.
+    if (!meta || !(*meta)->FetchLayout()) return;  // The leader has changed.
     const auto objects = store::MakeMemoryObjectStore();
     vfs::VfsImpl vfs(**meta, *objects, {}, {.store_close = true, .kernel_times = false}, Clock::System());
     for (const auto& proxy : proxies) proxy->Begin();

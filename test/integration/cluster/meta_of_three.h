@@ -18,7 +18,7 @@ inline std::unique_ptr<ClusterMeta> OpenMeta(const std::array<net::Address, 3>& 
     options.routes.copysets[i + 1] = {servers.begin(), servers.end()};
   }
   auto opened = ClusterMeta::Open(std::move(options));
-  CURVEFS_CHECK(opened.has_value());
+  CURVEFS_CHECK(opened.has_value() && (*opened)->FetchLayout().has_value());
   return *std::move(opened);
 }
 
