@@ -111,7 +111,9 @@ Result<std::unique_ptr<client::ClusterMeta>> OpenMetadata(admin::Cluster& cluste
   to.client.token = options.token;
   to.client.timeout = cluster.options().timeout;
   ASSIGN_OR_RETURN(to.client.connection.tls, net::LoadTls(cluster.options().tls));
-  return client::ClusterMeta::Open(std::move(to));
+  ASSIGN_OR_RETURN(auto meta, client::ClusterMeta::Open(std::move(to)));
+  RETURN_IF_ERROR(StatusOnly(meta->FetchLayout()));  // Object names depend on it.
+  return meta;
 }
 
 fs::BackupService::Options BackupOptionsOf(admin::Cluster& cluster, const proto::FsInfo& fs,
@@ -160,7 +162,6 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
   std::unique_ptr<FsMaintainer> self(new FsMaintainer(std::move(options), counters));
   RETURN_IF_ERROR(self->OpenStore(cluster, fs));
   ASSIGN_OR_RETURN(self->meta_, OpenMetadata(cluster, fs, self->options_));
-  ASSIGN_OR_RETURN(const Layout layout, self->meta_->FetchLayout());
   const auto on_trash_step = [&counters, throttle = self->options_.throttle](uint64_t removed) {
     counters.trash_entries_removed += removed;
     throttle((removed + 1) * kTrashEntryCost);
@@ -193,7 +194,7 @@ Result<std::unique_ptr<FsMaintainer>> FsMaintainer::Open(admin::Cluster& cluster
 
   data::DataOptions data{
       .read_cache_bytes = kMaintainerCacheBytes, .compact_existing_data = false, .flush_threads = 1};
-  data.layout = layout;
+  ASSIGN_OR_RETURN(data.layout, self->meta_->FetchLayout());
   data.high_latency_store = fs.has_s3();
   self->index_ = std::make_unique<Index>(*self);
   self->data_ = std::make_unique<data::DataCache>(*self->index_, *self->opened_.store, data);
