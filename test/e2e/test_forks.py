@@ -348,6 +348,47 @@ def test_verification_and_takeover_notice_a_damaged_fork(box, private_cluster, l
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("holder", ["fork", "snapshot"])
+def test_verification_knows_which_deleted_data_a_fork_retains(box, private_cluster, holder):
+    fs = private_cluster.create_fs(box, "--partitions", 2)
+    store, sizes = f"dir:{fs.store}", {"tree/unchanged/dir/held": 400_000, "other/unchanged/dir/garbage": 700_000}
+
+    def delete_object(name):
+        for path, info in stats_below(fs.store / "objects").items():
+            if 0 <= info.st_size - sizes[name] < 4096:
+                path.unlink(missing_ok=True)
+
+    with fs.mount() as origin:
+        for name in sizes:
+            (origin / name).parent.mkdir(parents=True)
+        parent = fork(fs, origin, "parent")
+        # The forks still have the directories in their old places.
+        (origin / "tree/unchanged").rename(origin / "moved")
+        (origin / "other/unchanged").rename(origin / "tree/unchanged")
+        box.curvefs("backup", "create", origin)
+    child = fork(parent, parent.name, "child")
+    parent.curvefs("backup", "create", parent.name)
+    with child.mount() as mount:
+        for name, size in sizes.items():
+            write_synced(mount / name, DATA[:size])
+        if holder == "fork":
+            grandchild = fork(child, mount / "tree", "grandchild")
+            fs.curvefs("backup", "create", grandchild.name)
+        else:
+            box.curvefs("snapshot", "create", mount / "tree", "before")
+        for name in sizes:
+            write_synced(mount / name, b"")
+        box.curvefs("backup", "create", mount)
+    held, garbage = sizes
+    delete_object(garbage)  # The next sweep would do that.
+    box.curvefs("backup", "verify", store)
+    fs.curvefs("backup", "verify", child.name)
+    delete_object(held)
+    box.curvefs("backup", "verify", store, code=ANY_FAILURE)
+    fs.curvefs("backup", "verify", child.name, code=ANY_FAILURE)
+
+
+@pytest.mark.long
 def test_restore_spares_a_fork_that_has_outlived_its_ttl(box, private_cluster):
     fs = private_cluster.create_fs(box)
     child = fork(fs, fs.name, "child", "--ttl", "8s")

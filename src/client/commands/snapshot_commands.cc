@@ -575,9 +575,9 @@ Result<ControlFields> BackupList(FileSystem& fs, const ControlFields& arguments,
       return s.backup_id() == id && s.replica_id() == 0 && s.state() != proto::Snapshot::DELETING;
     });
     if (FlagIn(arguments, "verify")) {
-      ASSIGN_OR_RETURN(const ForkFilter with_fork, BackupService::SelectExistingForks(site, catalog));
+      ASSIGN_OR_RETURN(const BackupFamily family, BackupService::ReadFamily(site, catalog));
       const auto verified =
-          manifest ? VerifyBackup(site.store, fs.buckets(), id, site.keys, CountReporter(progress), with_fork)
+          manifest ? VerifyBackup(site.store, fs.buckets(), id, site.keys, CountReporter(progress), family)
                    : Fail(manifest.error());
       const Status s = verified ? verified->missing : verified.error();
       if (manifest && s.code() != Code::kCorrupt) RETURN_IF_ERROR(s);

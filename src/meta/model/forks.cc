@@ -16,12 +16,6 @@ bool IsInherited(std::string_view key) {
   return key.size() >= kKeyHeader && std::ranges::count(kInheritedKinds, KindOfKey(key)) > 0;
 }
 
-const std::string& MoveToFs(FsId fs, std::string_view key, std::string* out) {
-  out->clear();
-  PutBe(out, fs.value, sizeof(fs.value));
-  return out->append(key.substr(sizeof(fs.value)));
-}
-
 // Clears the fields of an inode that describe records which are not inherited. In a fork of a directory,
 // `root` becomes the child of a blank inode 1, which hides its former ancestors. Returns nullopt if nothing
 // changes.
@@ -48,6 +42,12 @@ std::optional<std::string> WithoutBaseState(std::string_view key, std::string_vi
 }
 
 }  // namespace
+
+const std::string& MoveToFs(FsId fs, std::string_view key, std::string* out) {
+  out->clear();
+  PutBe(out, fs.value, sizeof(fs.value));
+  return out->append(key.substr(sizeof(fs.value)));
+}
 
 Status ForkView::Base::Get(std::string_view key, std::string* value) const {
   std::string in_base;

@@ -23,6 +23,9 @@ inline constexpr SnapshotId kForkStart{1};
 inline constexpr KeyKind kInheritedKinds[] = {KeyKind::kChunk, KeyKind::kDentry, KeyKind::kInode,
                                               KeyKind::kLink, KeyKind::kXattr};
 
+// Sets `out` to the same key in the file system `fs`, and returns it. `key` must have a header.
+const std::string& MoveToFs(FsId fs, std::string_view key, std::string* out);
+
 // The state of a copyset as operations see it, in which each fork also has the records that it inherits.
 //
 // A scan shows these only if its range lies within one partition. Wider scans return what is stored. Not

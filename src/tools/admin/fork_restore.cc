@@ -35,8 +35,9 @@ Status CreateEmptyFork(Cluster& cluster, const proto::FsInfo& base, const proto:
   return client::AwaitFork(cluster.mds(), created.fs_id());
 }
 
-Status RestoreFork(Cluster& cluster, const proto::FsInfo& base, const proto::SnapshotHold& hold,
-                   const tools::ClusterAccess& base_access, ForkRestore* restore, std::string* name) {
+Status RestoreFork(Cluster& cluster, const proto::FsInfo& base, const fs::BackupReader& base_backup,
+                   const proto::SnapshotHold& hold, const tools::ClusterAccess& base_access,
+                   ForkRestore* restore, std::string* name) {
   ASSIGN_OR_RETURN(const auto all, ListFileSystems(cluster));
   const auto begun = std::ranges::find_if(all.fs(), [&](const proto::FsInfo& fs) {
     return fs.fork().base_fs_id() == base.fs_id() && fs.fork().number() == hold.fork_number() &&
@@ -46,7 +47,8 @@ Status RestoreFork(Cluster& cluster, const proto::FsInfo& base, const proto::Sna
   if (resumes && !begun->has_restoring()) return restore->restored.push_back(begun->fs_name()), Status();
   tools::OpenBackupOptions options = restore->backups;
   options.id = resumes ? begun->restoring().backup_id() : 0;
-  ASSIGN_OR_RETURN(const tools::OpenedBackup backup, tools::OpenBackupOfFork(Disk::Posix(), options, hold));
+  ASSIGN_OR_RETURN(const tools::OpenedBackup backup,
+                   tools::OpenBackupOfFork(Disk::Posix(), options, base_backup, hold));
   const fs::BackupReader& reader = *backup.verified.reader;
   *name = restore->name_prefix + reader.image().name();
 
@@ -90,7 +92,7 @@ Status RestoreForks(Cluster& cluster, const proto::FsInfo& base, const fs::Backu
                              backup.omitted_forks()));
   for (const proto::SnapshotHold& hold : backup.forks()) {
     std::string name;
-    const Status s = RestoreFork(cluster, base, hold, access, restore, &name);
+    const Status s = RestoreFork(cluster, base, backup, hold, access, restore, &name);
     if (IsNoReply(s.code()) || s.code() == Code::kStale || s.code() == Code::kBusy) return s;
     if (s.ok()) continue;
     cluster.Warn(fmt::format("{} of '{}' was not restored: {}",

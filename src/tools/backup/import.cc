@@ -99,7 +99,7 @@ Status VerifyChosenBackup(Disk& disk, const fs::ListedBackup& listed, const Open
     return forks && *forks && (*forks)->contains({hold.fork_number(), hold.fork_tag()});
   };
   ASSIGN_OR_RETURN(backup->verified, fs::VerifyBackup(*backup->store, buckets, listed.id, backup->keys,
-                                                      options.progress, with_fork));
+                                                      options.progress, {with_fork, options.read_inherited}));
   if (forks && !*forks) return forks->error();
   const Status& s = backup->verified.missing;
   if (s.ok() || options.allow_missing_objects) return {};
@@ -368,7 +368,9 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
   return Fail(s.code() == Code::kNotFound ? Code::kCorrupt : s.code(), message);
 }
 
-Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const proto::SnapshotHold& hold) {
+Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const fs::BackupReader& base,
+                                      const proto::SnapshotHold& hold) {
+  family.read_inherited = std::bind_front(&fs::BackupReader::ReadHeld, &base, hold);
   family.store.fork_number = hold.fork_number();
   family.store.fork_tag = hold.fork_tag();
   family.recovery_key = net::RecoveryKeyOfFork(family.recovery_key, hold.fork_tag());
@@ -382,7 +384,7 @@ Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, cons
 
 Status VerifyBackupsOfForks(Disk& disk, const OpenBackupOptions& family, const fs::BackupReader& base) {
   for (const proto::SnapshotHold& hold : base.forks()) {
-    const auto fork = OpenBackupOfFork(disk, family, hold);
+    const auto fork = OpenBackupOfFork(disk, family, base, hold);
     if (!fork && fork.error() == Code::kNotFound) continue;  // It has just been deleted.
     if (!fork)
       return {fork.error().code(),

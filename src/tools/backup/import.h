@@ -16,7 +16,7 @@
 namespace curvefs::tools {
 
 // Passes all records of the original to the sink, and returns its first error.
-using RecordSource = std::function<Status(const fs::RecordSink&)>;
+using fs::RecordSource;
 
 // The file system that a dump or a backup describes.
 struct Original {
@@ -79,13 +79,15 @@ struct OpenBackupOptions {
   bool allow_missing_objects = false;
   bool with_forks = false;  // Includes the snapshots of the forks that have backups in the store.
   fs::BackupProgress progress;
+  fs::RecordSource read_inherited{};  // See fs::BackupFamily.
 };
 // Finds and verifies a backup without modifying the store. If the backup is damaged, the error is kCorrupt,
 // and with `finds_alternative` it names the newest intact one.
 Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options);
-// Likewise for a fork that a backup of its base has selected. `family` is as for the first file system of the
-// family, except that its id is that of the fork's backup.
-Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const proto::SnapshotHold& hold);
+// Likewise for a fork that `base` has selected, which must outlive the result. `family` is as for the first
+// file system of the family, except that its id is that of the fork's backup.
+Result<OpenedBackup> OpenBackupOfFork(Disk& disk, OpenBackupOptions family, const fs::BackupReader& base,
+                                      const proto::SnapshotHold& hold);
 // Verifies the backups of the forks that `base` has selected, and of theirs. `family.id` must be 0.
 Status VerifyBackupsOfForks(Disk& disk, const OpenBackupOptions& family, const fs::BackupReader& base);
 

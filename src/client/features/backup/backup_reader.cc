@@ -14,6 +14,7 @@
 #include "common/base/uuid.h"
 #include "meta/kv/store.h"
 #include "meta/model/delegation.h"
+#include "meta/model/forks.h"
 #include "meta/model/transaction.h"
 
 namespace curvefs::fs {
@@ -49,6 +50,17 @@ std::optional<std::string> WithoutVolume(std::string_view key, std::string_view 
   if (!extent || std::exchange(extent->location, {}).empty()) return std::nullopt;
   return (kind == KeyKind::kVersion ? std::string(value.substr(0, 1)) : "") +
          meta::EncodeChunk(InodeId(), *extent);
+}
+
+bool IsInodeOrLink(std::string_view key) {
+  return meta::KindOfKey(key) == KeyKind::kInode || meta::KindOfKey(key) == KeyKind::kLink;
+}
+
+// `record` is an entry of BackupReader::rest_. The result is empty unless it is a version.
+meta::Version VersionIn(const auto& record) {
+  if (meta::KindOfKey(record.first) != KeyKind::kVersion) return {};
+  return meta::DecodeVersion(record.first, std::string_view(record.second).substr(1))
+      .value_or(meta::Version());
 }
 
 // The original fork may have used more ids since the backup, and so may other copies of it.
@@ -100,13 +112,13 @@ Result<std::vector<ListedBackup>> ListBackups(store::ObjectStore& store) {
 
 Result<std::unique_ptr<BackupReader>> BackupReader::Open(store::ObjectStore& store,
                                                          std::span<const Archive> all, uint64_t id,
-                                                         const BackupKeys& keys,
-                                                         const ForkFilter& with_fork) {
+                                                         const BackupKeys& keys, const BackupFamily& family) {
   std::unique_ptr<BackupReader> reader(new BackupReader(store, keys));
+  reader->read_inherited_ = family.read_inherited;
   reader->chain_ = FindChain(all, id);
   if (reader->chain_.empty()) return Fail(Code::kCorrupt, "an archive that it depends on is missing");
   RETURN_IF_ERROR(reader->ReadArchives());
-  RETURN_IF_ERROR(reader->SelectSnapshots(with_fork));
+  RETURN_IF_ERROR(reader->SelectSnapshots(family));
   RETURN_IF_ERROR(reader->SelectVersions());
   RETURN_IF_ERROR(reader->SelectTransactions());
   return reader;
@@ -177,7 +189,7 @@ Status BackupReader::ReadArchives() {
 }
 
 // Moves the catalog and the markers out of `rest_`.
-Status BackupReader::SelectSnapshots(const ForkFilter& with_fork) {
+Status BackupReader::SelectSnapshots(const BackupFamily& family) {
   const SnapshotId own(std::max(manifest().snapshot_id(), 1U));
   if (!catalog_.mutable_schedule()->ParseFromString(manifest().schedule()))
     return {Code::kCorrupt, "its manifest is malformed"};
@@ -195,7 +207,8 @@ Status BackupReader::SelectSnapshots(const ForkFilter& with_fork) {
           return {Code::kCorrupt, "its list of snapshots is malformed"};
         for (const proto::Snapshot& snapshot : catalog_.snapshot()) contained.emplace(snapshot.id());
         for (const proto::SnapshotHold& hold : catalog_.hold()) {
-          if (with_fork && with_fork(hold)) contained.emplace(forks_.emplace_back(hold).snapshot_id());
+          if (family.with_fork && family.with_fork(hold))
+            contained.emplace(forks_.emplace_back(hold).snapshot_id());
         }
         omitted_forks_ = static_cast<size_t>(catalog_.hold_size()) - forks_.size();
         catalog_.clear_hold();
@@ -226,12 +239,8 @@ Status BackupReader::SelectSnapshots(const ForkFilter& with_fork) {
 
 // The earlier archives have versions that a sweep has dropped since, and whose objects are gone. This repeats
 // the decisions of a sweep, which costs one more pass over the full archive.
-Status BackupReader::SelectCuts(meta::SnapshotRetention* retention) {
-  for (const auto& [key, value] : rest_) {
-    if (meta::KindOfKey(key) == KeyKind::kVersion)
-      retention->NoteVersion(
-          meta::DecodeVersion(key, std::string_view(value).substr(1)).value_or(meta::Version()));
-  }
+Status BackupReader::SelectCuts(meta::SnapshotRetention* retention, bool reads_inherited) {
+  for (const auto& record : rest_) retention->NoteVersion(VersionIn(record));
   meta::SnapshotRetention::Cuts cuts;
   std::set<SnapshotId> used;
   const auto add = [&](std::string_view raw, std::string_view value) -> Status {
@@ -248,6 +257,7 @@ Status BackupReader::SelectCuts(meta::SnapshotRetention* retention) {
       used.insert(cuts[key.inode].emplace_back(snapshot.id()));
     return {};
   };
+  if (reads_inherited) RETURN_IF_ERROR(ReadInherited(add));
   RETURN_IF_ERROR(Scan([](uint64_t) { return Status(); }, add));
   for (const proto::SnapshotHold& hold : forks_)
     used.insert(cuts[InodeId(hold.root_inode_id())].emplace_back(hold.snapshot_id()));
@@ -260,12 +270,26 @@ Status BackupReader::SelectCuts(meta::SnapshotRetention* retention) {
     std::erase_if(markers, [&](const auto& marker) { return marker.is_cut && !used.contains(marker.id); });
     partitions[id] = {markers, SnapshotId(catalog_.last_id())};
   }
-  if (is_fork()) return {};  // Its archives lack the inherited directories, so a sweep must decide later.
   const auto forgotten = retention->Decide(fs_.fs, std::move(partitions), std::move(cuts));
+  if (is_fork()) return {};  // A restored fork retains all versions until its first sweep.
   for (const std::string& key : forgotten.absent)
     rest_[std::pmr::string(key, &memory_)] = kPresent + std::string(meta::kAbsentVersion);
   for (const std::string& key : forgotten.dropped) rest_.erase(std::pmr::string(key));
   return {};
+}
+
+// The archives of a fork lack the directories that it has not changed, so this reads them from its base.
+Result<std::vector<std::string>> BackupReader::FindNeededVersions(std::vector<std::string> keys) {
+  if (keys.empty()) return keys;
+  meta::SnapshotRetention retention;
+  RETURN_IF_ERROR(SelectCuts(&retention, /*reads_inherited=*/true));
+  std::erase_if(keys, [&](std::string_view key) {
+    const auto record = rest_.find(key);
+    const meta::Version version = VersionIn(*record),
+                        previous = record != rest_.begin() ? VersionIn(*std::prev(record)) : meta::Version();
+    return !retention.IsNeeded(version, previous.key == version.key ? previous.snapshot : SnapshotId());
+  });
+  return keys;
 }
 
 // Drops the versions that no contained snapshot needs.
@@ -351,6 +375,36 @@ Status BackupReader::ReadRest(const RecordSink& sink) const {
   return {};
 }
 
+Status BackupReader::ReadInherited(const RecordSink& sink) const {
+  if (!read_inherited_) return {};
+  std::string key;
+  return read_inherited_([&](std::string_view in_base, std::string_view value) {
+    return rest_.contains(std::string_view(meta::MoveToFs(fs_.fs, in_base, &key))) ? Status()
+                                                                                   : sink(key, value);
+  });
+}
+
+Status BackupReader::ReadHeld(const proto::SnapshotHold& hold, const RecordSink& sink) const {
+  const SnapshotId id(hold.snapshot_id());
+  std::map<std::string, std::optional<std::string_view>, std::less<>> changed;  // Since the snapshot.
+  for (const auto& record : rest_) {
+    const meta::Version version = VersionIn(record);
+    if (version.snapshot >= id && IsInodeOrLink(version.key)) changed.emplace(version.key, version.value);
+  }
+  const auto if_unchanged = [&](std::string_view key, std::string_view value) {
+    const auto markers = IsInodeOrLink(key) ? markers_.find(meta::PartitionOfKey(key)) : markers_.end();
+    const auto covers = [&](const auto& marker) { return marker.id == id && marker.Covers(key); };
+    return markers != markers_.end() && std::ranges::any_of(markers->second, covers) && !changed.contains(key)
+               ? sink(key, value)
+               : Status();
+  };
+  RETURN_IF_ERROR(ReadInherited(if_unchanged));
+  for (int i = 0; i < plain_parts_; ++i) RETURN_IF_ERROR(ReadPlainPart(i, if_unchanged));
+  RETURN_IF_ERROR(ReadRest(if_unchanged));
+  for (const auto& [key, value] : changed) RETURN_IF_ERROR(value ? sink(key, *value) : Status());
+  return {};
+}
+
 // Collects what the last steps need.
 void BackupReader::NoteRecord(std::string_view key, std::string_view value) {
   const KeyKind kind = meta::KindOfKey(key);
@@ -415,21 +469,30 @@ Result<MissingObjects> BackupReader::Verify(const BackupProgress& progress, cons
     return found != sizes.end() && (encoded || found->second == extent.object_size);
   };
   MissingObjects missing;
+  const auto report = [&](std::string_view key, meta::ChunkRecord extent) {
+    ++(meta::KindOfKey(key) == KeyKind::kVersion ? missing.snapshot_extents : missing.extents);
+    if (missing.examples.size() < kMaxExamples && reported.insert(extent.object_id.value).second)
+      missing.examples.push_back(std::move(extent));
+  };
+  std::vector<std::string> maybe_swept;
   RETURN_IF_ERROR(Scan(progress, [&](std::string_view key, std::string_view value) {
     // A restore skips a malformed extent, and no file reads that of a loan.
     auto extent = meta::KindOfKey(key) != KeyKind::kLoan ? meta::ExtentInRecord(key, value) : std::nullopt;
-    // The backups of its base cover what a fork inherits. See SelectCuts for its versions.
-    if (extent && is_fork() &&
-        (ForkNumberOf(extent->object_id) != image_.fork_number() ||
-         (meta::KindOfKey(key) == KeyKind::kVersion && catalog_.last_cut_id() != 0)))
-      extent.reset();
-    if (extent && !is_stored(*extent)) {
-      ++(meta::KindOfKey(key) == KeyKind::kVersion ? missing.snapshot_extents : missing.extents);
-      if (missing.examples.size() < kMaxExamples && reported.insert(extent->object_id.value).second)
-        missing.examples.push_back(*std::move(extent));
+    // The backups of its base cover what a fork inherits.
+    if (extent && (!is_fork() || ForkNumberOf(extent->object_id) == image_.fork_number()) &&
+        !is_stored(*extent)) {
+      if (is_fork() && catalog_.last_cut_id() != 0 && meta::KindOfKey(key) == KeyKind::kVersion &&
+          rest_.contains(key)) {
+        maybe_swept.emplace_back(key);
+      } else {
+        report(key, *std::move(extent));
+      }
     }
     return sink(key, value);
   }));
+  ASSIGN_OR_RETURN(const auto needed, FindNeededVersions(std::move(maybe_swept)));
+  for (const std::string_view key : needed)
+    report(key, *meta::ExtentInRecord(key, std::string_view(rest_.find(key)->second).substr(1)));
   return missing;
 }
 

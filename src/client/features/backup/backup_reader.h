@@ -30,8 +30,16 @@ struct MissingObjects {
   std::vector<meta::ChunkRecord> examples;  // For up to 100,000 of the objects.
 };
 
-// Selects the forks for which a backup of their base provides the snapshot. Null selects none.
-using ForkFilter = std::function<bool(const proto::SnapshotHold&)>;
+using RecordSource = std::function<Status(const RecordSink&)>;
+
+// What a reader cannot learn from the archives of one file system about its relatives.
+struct BackupFamily {
+  // Selects the forks for which the backup provides the snapshot. Null selects none.
+  std::function<bool(const proto::SnapshotHold&)> with_fork{};
+  // Reads the inode and link records that a fork has inherited, with any file system id in their keys. The
+  // reader of a fork's backup retains it for Verify.
+  RecordSource read_inherited{};
+};
 
 // Not thread-safe, except for ReadStep.
 class BackupReader {
@@ -41,7 +49,7 @@ class BackupReader {
   // and the errors of AuthenticateBackup.
   static Result<std::unique_ptr<BackupReader>> Open(store::ObjectStore& store, std::span<const Archive> all,
                                                     uint64_t id, const BackupKeys& keys,
-                                                    const ForkFilter& with_fork = nullptr);
+                                                    const BackupFamily& family = {});
   // Returns the settings in one archive. They are empty in the formats of version 0.1.0.
   static Result<proto::BackupSettings> ReadSettings(store::ObjectStore& store, const Archive& archive,
                                                     const BackupKeys& keys);
@@ -58,6 +66,8 @@ class BackupReader {
   Status Scan(const BackupProgress& progress, const RecordSink& sink);
   // Like Scan, and also looks for the objects.
   Result<MissingObjects> Verify(const BackupProgress& progress, const RecordSink& sink);
+  // Reads the inode and link records in the snapshot of one of forks(). See BackupFamily::read_inherited.
+  Status ReadHeld(const proto::SnapshotHold& hold, const RecordSink& sink) const;
 
   // A restore applies the changes of each step, which needs a previous Scan. The first parallel_steps() may
   // run at once, and each other one after all earlier ones. An interrupted step can be repeated. The result
@@ -77,19 +87,25 @@ class BackupReader {
   BackupReader(store::ObjectStore& store, BackupKeys keys) : store_(store), keys_(std::move(keys)) {}
   bool is_fork() const { return image_.fork_number() != 0; }
   Status ReadArchives();
-  Status SelectSnapshots(const ForkFilter& with_fork);
-  Status SelectCuts(meta::SnapshotRetention* retention);
+  Status SelectSnapshots(const BackupFamily& family);
+  Status SelectCuts(meta::SnapshotRetention* retention, bool reads_inherited = false);
+  // Takes the keys of versions in the backup of a fork, and returns those that no sweep can have dropped.
+  Result<std::vector<std::string>> FindNeededVersions(std::vector<std::string> keys);
   Status SelectVersions();
   Status SelectTransactions();
   // Passes on the records of a plain part that no later archive has changed.
   Status ReadPlainPart(int index, const RecordSink& sink) const;
   Status ReadRest(const RecordSink& sink) const;
+  // Passes on the inherited inode and link records that a fork has not deleted. A plain part may replace
+  // them.
+  Status ReadInherited(const RecordSink& sink) const;
   void NoteRecord(std::string_view key, std::string_view value);
   Status ReadMarkers(const ChangeSink& sink) const;
   Status FinishTransactions(const ChangeSink& sink) const;
 
   store::ObjectStore& store_;
   const BackupKeys keys_;
+  RecordSource read_inherited_;
   std::vector<const Archive*> chain_;
   std::vector<proto::BackupManifest> manifests_;  // Of `chain_`.
   proto::FsImage image_;

@@ -9,6 +9,7 @@
 #include "common/base/log.h"
 #include "common/base/printable.h"
 #include "common/base/wording.h"
+#include "meta/model/forks.h"
 #include "meta/proto/shared_numbers.h"
 
 namespace curvefs::fs {
@@ -20,6 +21,19 @@ constexpr Duration kUploadWait = std::chrono::seconds(20);
 
 std::string DescribeBackupError(const Status& s) {
   return TruncatePrintable(ErrorText(s), /*max_bytes=*/400);
+}
+
+// Reads the inode and link records that a fork had when it was created. Later partitions do not hold its
+// start.
+Status ReadStartOfFork(client::SnapshotClient& client, const RecordSink& sink) {
+  ASSIGN_OR_RETURN(const std::vector<PartitionId> partitions, client.ListPartitions());
+  for (const PartitionId id : partitions) {
+    ASSIGN_OR_RETURN(const auto holds, client::ReadHolds(client, id));
+    if (std::ranges::all_of(holds, &proto::SnapshotHold::root_inode_id)) continue;
+    for (const meta::KeyKind kind : {meta::KeyKind::kInode, meta::KeyKind::kLink})
+      RETURN_IF_ERROR(client::ForEachRecord(client, meta::kForkStart, id, kind, sink));
+  }
+  return {};
 }
 
 }  // namespace
@@ -163,16 +177,18 @@ Status BackupService::Merge(Target target) {
   });
 }
 
-Result<ForkFilter> BackupService::SelectExistingForks(const BackupSite& site,
-                                                      const proto::SnapshotCatalog& catalog) {
-  // BackupReader cannot tell which versions of a fork its own forks need.
-  if (site.settings.image().fork_number() != 0) return nullptr;
+Result<BackupFamily> BackupService::ReadFamily(const BackupSite& site,
+                                               const proto::SnapshotCatalog& catalog) {
   ASSIGN_OR_RETURN(const proto::SnapshotCatalog current, WithHolds(site.client, catalog));
   std::set<std::pair<uint32_t, uint32_t>> forks;
   for (const proto::SnapshotHold& hold : current.hold()) forks.emplace(hold.fork_number(), hold.fork_tag());
-  return [forks = std::move(forks)](const proto::SnapshotHold& hold) {
+  BackupFamily family;
+  family.with_fork = [forks = std::move(forks)](const proto::SnapshotHold& hold) {
     return forks.contains({hold.fork_number(), hold.fork_tag()});
   };
+  if (site.settings.image().fork_number() != 0)
+    family.read_inherited = std::bind_front(&ReadStartOfFork, std::ref(site.client));
+  return family;
 }
 
 Status BackupService::VerifyNewest(const BackupSite& site, uint64_t* backup_id) {
@@ -181,9 +197,9 @@ Status BackupService::VerifyNewest(const BackupSite& site, uint64_t* backup_id) 
   if (backups.empty()) return {};
   *backup_id = backups.back()->backup_id();
   ASSIGN_OR_RETURN(const std::vector<Archive> archives, ListArchives(site.store));
-  ASSIGN_OR_RETURN(const ForkFilter with_fork, SelectExistingForks(site, catalog));
+  ASSIGN_OR_RETURN(const BackupFamily family, ReadFamily(site, catalog));
   ASSIGN_OR_RETURN(const auto reader,
-                   BackupReader::Open(site.store, archives, *backup_id, site.keys, with_fork));
+                   BackupReader::Open(site.store, archives, *backup_id, site.keys, family));
   ASSIGN_OR_RETURN(MissingObjects missing,
                    reader->Verify(until_cancelled_, [](auto, auto) { return Status(); }));
   if (missing.examples.empty()) return {};

@@ -61,9 +61,9 @@ class BackupService {
   // Verifies the newest backup. In a replica, it also copies missing objects, and deletes unneeded ones.
   // Returns kCorrupt if the backup could not be restored.
   Status Drill(Target target);
-  // Selects the forks whose inherited objects a verification must find. Those of a deleted fork may be gone.
-  static Result<ForkFilter> SelectExistingForks(const BackupSite& site,
-                                                const proto::SnapshotCatalog& catalog);
+  // Describes the current relatives for a verification. The objects that a deleted fork has inherited may be
+  // gone. The site's client must outlive the result.
+  static Result<BackupFamily> ReadFamily(const BackupSite& site, const proto::SnapshotCatalog& catalog);
   // Records the result of verifying a backup: kNotFound for missing objects, and kCorrupt for a damaged
   // archive.
   Status RecordVerification(uint64_t replica_id, uint64_t backup_id, const Status& result);

@@ -114,7 +114,7 @@ Result<uint64_t> SweepReplica(const BackupSite& site, const BackupProgress& prog
     return Status();
   };
   ASSIGN_OR_RETURN(const auto reader, BackupReader::Open(site.store, archives, oldest, site.keys,
-                                                         [](const auto&) { return true; }));
+                                                         {.with_fork = [](const auto&) { return true; }}));
   RETURN_IF_ERROR(reader->Scan(progress, mark));
   for (const Archive& archive : archives) {
     if (archive.id <= oldest || !archive.has_manifest()) continue;

@@ -127,10 +127,10 @@ Result<std::vector<ForeignCheck::Problem>> ForeignCheck::Run(
 
 Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets, uint64_t id,
                                     const BackupKeys& keys, const BackupProgress& progress,
-                                    const ForkFilter& with_fork) {
+                                    const BackupFamily& family) {
   VerifiedBackup backup;
   ASSIGN_OR_RETURN(backup.archives, ListArchives(store));
-  ASSIGN_OR_RETURN(backup.reader, BackupReader::Open(store, backup.archives, id, keys, with_fork));
+  ASSIGN_OR_RETURN(backup.reader, BackupReader::Open(store, backup.archives, id, keys, family));
   ForeignCheck check;
   std::set<InodeId> deleted;
   const auto observe = [&](std::string_view raw_key, std::string_view value) -> Status {

@@ -65,6 +65,6 @@ struct VerifiedBackup {
 // BackupReader::Open.
 Result<VerifiedBackup> VerifyBackup(store::ObjectStore& store, Buckets& buckets, uint64_t id,
                                     const BackupKeys& keys, const BackupProgress& progress,
-                                    const ForkFilter& with_fork = nullptr);
+                                    const BackupFamily& family = {});
 
 }  // namespace curvefs::fs
