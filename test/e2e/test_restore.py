@@ -1,4 +1,5 @@
 """Restored backups and interrupted commands: what survives, and which copy owns a data store."""
+import contextlib
 import errno
 import json
 import os
@@ -49,10 +50,13 @@ def test_standalone_copy_needs_a_takeover_which_fences_the_original(box, standal
 
     box.curvefs("takeover", copy.dir)
     before = contents_of(store)
+    with contextlib.suppress(OSError):  # The mount has probably not noticed the takeover yet.
+        (running / "old").unlink()
     with pytest.raises(OSError):
         write_synced(running / "late", NEW)
-    (running / "late").unlink()
-    (running / "old").unlink()
+    for change in (running / "directory").mkdir, (running / "small").touch, lambda: running.path.chmod(0o700):
+        with raises_errno(errno.EROFS):
+            change()
     running.umount(code=None)
     assert contents_of(store) == before
     write_file(copy, "new", NEW)

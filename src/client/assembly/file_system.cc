@@ -161,6 +161,8 @@ Status FileSystem::Init(Disk& disk, const Clock& clock, FileSystemOptions option
   }
   options.vfs.control_uid = ::geteuid();
   if (stack_.cache != nullptr) options.vfs.lost_objects = [cache = stack_.cache] { return cache->lost(); };
+  if (opened_.ownership != nullptr)
+    options.vfs.check_change = [ownership = opened_.ownership] { return ownership->CheckMetadataChange(); };
 
   vfs_ = vfs::MakeVfs(*meta_, *stack_.objects, options.data, options.vfs, clock);
   backend_->AttachVfs(*vfs_);

@@ -103,7 +103,7 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
   Verdict previous;
   {
     const MutexLock lock(mu_);
-    previous = std::exchange(verdict_, verdict);
+    previous = verdict_.exchange(verdict);
     metadata_generation_ = state.generation;
     store_generation_ = record.generation;
     marked_as_replica_ = record.is_replica;
@@ -140,8 +140,7 @@ uint64_t StoreOwnership::generation() const {
 
 // Writes must go on while the metadata are unreachable, for example during an election. They therefore
 // consult the metadata only after a takeover; a write cannot destroy an object in any case.
-Status StoreOwnership::Check(bool deleting) {
-  const SteadyTime started = Now();
+Result<OwnerRecord> StoreOwnership::ReadAndEvaluate(bool deleting) {
   ASSIGN_OR_RETURN(const OwnerRecord record, marker_.read());
   bool in_doubt;
   {
@@ -154,6 +153,12 @@ Status StoreOwnership::Check(bool deleting) {
     ASSIGN_OR_RETURN(const auto state, metadata_->Advance(record.generation, /*step=*/0, /*wait=*/false));
     RETURN_IF_ERROR(Evaluate(record, state));
   }
+  return record;
+}
+
+Status StoreOwnership::Check(bool deleting) {
+  const SteadyTime started = Now();
+  ASSIGN_OR_RETURN(const OwnerRecord record, ReadAndEvaluate(deleting));
   const MutexLock lock(mu_);
   modified_at_ = store_generation_ = record.generation;
   lease_end_ = started + options_.lease;
@@ -179,6 +184,11 @@ Status StoreOwnership::CheckWrite() {
 
 Status StoreOwnership::CheckDelete() {
   return AsStoreError(Check(/*deleting=*/true));
+}
+
+Status StoreOwnership::CheckMetadataChange() {
+  if (!metadata_changed_) metadata_changed_ = true;  // Only the first call writes to the shared cache line.
+  return verdict_ == Verdict::kNotOwner ? Status(Code::kNotOwner) : Status();
 }
 
 // Only verifies if another mount has advanced the generation since `modified_at`.
@@ -231,11 +241,15 @@ void StoreOwnership::AdvanceIfModified() {
   RelockableMutexLock lock(mu_);
   if (!running_) return;
   const bool last = stopping_;
-  if (const std::optional<uint64_t> modified_at = std::exchange(modified_at_, std::nullopt)) {
-    lock.Unlock();
+  const bool metadata_changed = metadata_changed_.exchange(false);
+  const std::optional<uint64_t> modified_at = std::exchange(modified_at_, std::nullopt);
+  lock.Unlock();
+  if (modified_at) {
     AdvanceOrRetryLater(modified_at);
-    lock.Lock();
+  } else if (metadata_changed && !last) {
+    (void)ReadAndEvaluate(/*deleting=*/false);  // After a failure, the next change causes another attempt.
   }
+  lock.Lock();
   if (!last) return task_.Schedule();
   running_ = false;
   changed_.NotifyAll();

@@ -8,6 +8,7 @@
 //   - It is to be the replica, but the marker says that a copy of the metadata uses it as its data store.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -87,12 +88,17 @@ class StoreOwnership {
   // To be called before each write and each deletion. kIo: ownership could not be determined.
   Status CheckWrite();
   Status CheckDelete();
+  // To be called before each change of the metadata, which no backup would contain after a takeover. It does
+  // not block, because such changes must go on during an outage of the store. Instead, it returns the last
+  // verdict, and lets the thread of Start read the marker within `advance_interval`.
+  Status CheckMetadataChange();
 
   // Makes this copy the owner. When it returns, the former owner starts no more writes or deletions.
   Status TakeOver();
 
  private:
   bool HasWrongRole(const OwnerRecord& record) const;
+  Result<OwnerRecord> ReadAndEvaluate(bool deleting);
   Status Check(bool deleting);
   Status Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state);
   Status Advance(std::optional<uint64_t> modified_at);
@@ -106,7 +112,9 @@ class StoreOwnership {
 
   mutable Mutex mu_;  // No other lock is acquired while this one is held.
   CondVar changed_;
-  enum class Verdict { kUnknown, kOwner, kNotOwner } verdict_ CURVEFS_GUARDED_BY(mu_) = Verdict::kUnknown;
+  enum class Verdict { kUnknown, kOwner, kNotOwner };
+  std::atomic<Verdict> verdict_ = Verdict::kUnknown;          // It changes only under mu_.
+  std::atomic<bool> metadata_changed_ = false;                // since the last run of task_
   uint64_t metadata_generation_ CURVEFS_GUARDED_BY(mu_) = 0;  // the last that was observed
   uint64_t store_generation_ CURVEFS_GUARDED_BY(mu_) = 0;     // the last that was observed
   // store_generation_ at the last modification of the store; none if it was advanced since.

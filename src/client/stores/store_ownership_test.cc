@@ -147,6 +147,19 @@ TEST_F(StoreOwnershipTest, TakeOverStopsARunningFormerOwnerUntilItTakesBack) {
   EXPECT_EQ(Mount(copy), Code::kNotOwner);
 }
 
+TEST_F(StoreOwnershipTest, FormerOwnerThatChangesOnlyMetadataNoticesATakeOver) {
+  options_.advance_interval = 5ms;
+  const auto ownership = Open(production_);
+  ASSERT_TRUE(ownership->Verify(Marker()).ok());
+  ownership->Start(/*advance_now=*/true);
+  EXPECT_TRUE(ownership->CheckMetadataChange().ok());
+
+  ASSERT_TRUE(Open(CopyOfProduction({"a", "b", "c"}))->TakeOver().ok());
+  EXPECT_TRUE(test::Eventually([&] { return ownership->CheckMetadataChange().code() == Code::kNotOwner; }));
+  ASSERT_TRUE(Open(production_)->TakeOver().ok());
+  EXPECT_TRUE(test::Eventually([&] { return ownership->CheckMetadataChange().ok(); }));
+}
+
 TEST_F(StoreOwnershipTest, ReplicaThatWasTakenOverIsNoReplicaOfACopyInAnyEpoch) {
   options_.of_replica = true;
   ASSERT_EQ(Mount(production_), Code::kOk);

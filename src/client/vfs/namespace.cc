@@ -306,7 +306,7 @@ void Namespace::ChargeOrphan(InodeId file) {
 }
 
 Status Namespace::CheckNotVirtualName(InodeId parent, std::string_view name) {
-  if (state_.options.read_only || IsSnapshotInode(parent)) return Code::kReadOnly;
+  RETURN_IF_ERROR(state_.CheckNotReadOnly(parent));
   if (VirtualFileOf(parent, name, /*bounded=*/false)) return Code::kNotPermitted;
   return Status();
 }

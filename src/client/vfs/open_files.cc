@@ -85,8 +85,7 @@ Result<Opened> OpenFiles::Open(const Caller& caller, InodeId id, int flags, bool
                 .content = BufferSlice::CopyOf(stats ? state_.admin.StatsText() : options_.config_text)});
     return Opened{.handle = opened.handle, .keep_cache = false, .direct = true};
   }
-  if ((options_.read_only || IsSnapshotInode(id)) && (Writes(flags) || (flags & O_TRUNC) != 0))
-    return Fail(Code::kReadOnly);
+  if (Writes(flags) || (flags & O_TRUNC) != 0) RETURN_IF_ERROR(state_.CheckNotReadOnly(id));
   // Commit deferred timestamps first, so that they cannot overwrite the access time of this open.
   if (node->GetUncommitted().attributes) attributes_.FlushAttributes(*node);
   ASSIGN_OR_RETURN(meta::Inode inode, attributes_.View(*node, [&] { return meta_.OpenInode(id); }));

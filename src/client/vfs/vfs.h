@@ -169,6 +169,8 @@ struct VfsOptions {
   // Returns how many objects a write-back cache has lost before their upload. When the number rises, the next
   // fsync of each open file fails. May be null.
   std::function<uint64_t()> lost_objects;
+  // Precedes each change, and refuses it by returning an error. It must not block. May be null.
+  std::function<Status()> check_change;
   // Receives the state that the next mount process needs. May be null; otherwise it must outlive the Vfs.
   RecoveryTable* recovery = nullptr;
   // Changes that no application syncs are marked as durable after about this time.

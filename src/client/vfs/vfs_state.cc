@@ -37,10 +37,14 @@ VfsState::VfsState(client::MetaClient& m, store::ObjectStore& o, data::DataOptio
       admin(vfs),
       control(options.control) {}
 
-Status VfsState::CheckWritable(InodeId inode) const {
+Status VfsState::CheckNotReadOnly(InodeId inode) const {
   if (options.read_only || IsSnapshotInode(inode)) return Code::kReadOnly;
-  if (VirtualFiles::IsVirtual(inode)) return Code::kNotPermitted;
-  return Status();
+  return options.check_change ? options.check_change() : Status();
+}
+
+Status VfsState::CheckWritable(InodeId inode) const {
+  RETURN_IF_ERROR(CheckNotReadOnly(inode));
+  return VirtualFiles::IsVirtual(inode) ? Status(Code::kNotPermitted) : Status();
 }
 
 }  // namespace curvefs::vfs

@@ -86,7 +86,8 @@ struct VfsState {
   ControlFiles control;
 
   void Count(OperationKind call) { calls[static_cast<size_t>(call)].fetch_add(1, std::memory_order_relaxed); }
-  Status CheckWritable(InodeId inode) const;
+  Status CheckNotReadOnly(InodeId inode) const;
+  Status CheckWritable(InodeId inode) const;  // It also refuses the virtual files.
 };
 
 }  // namespace curvefs::vfs
