@@ -13,6 +13,7 @@ from harness.cluster import Cluster
 from harness.control import send_command
 from harness.s3 import start_test_server
 from harness.sandbox import ANY_FAILURE
+from harness.system import frozen
 from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, partition_of, raises_errno,
                           stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
 
@@ -505,6 +506,10 @@ def test_servers_replicate_a_fork_of_imported_data(box, private_cluster, s3):
         with private_cluster.fs(box, f"{name}-{child.name}").mount() as restored:
             return describe_tree(restored.path) == expected
     wait_until(is_restored, "the replica has the fork", retry_on=AssertionError, interval=2)
+    wait_until(lambda: fs.json("replica", "status", fs.name)["lag_seconds"] == 0, "the replica has all changes")
+    with frozen(other.pid), child.mount() as mount:
+        write_synced(mount / "late", DATA)
+        wait_until(lambda: fs.json("replica", "status", fs.name)["lag_seconds"] > 1, "the lag includes that of the fork")
     fs.curvefs("fork", "delete", child.name)
     wait_until(lambda: not any(key.startswith("objects/2") for key in Prefix(other, "replica").keys() | Prefix(s3, "fs").keys()),
                "both stores lose the objects of the fork")

@@ -99,7 +99,7 @@ Json FileSystemToJson(const ClusterReport& report, const proto::FsInfo& fs) {
   if (const auto state = DescribeBackups(report, fs, /*of_replica=*/false))
     json["backup"] = BackupStateToJson(*state);
   if (fs.has_replica()) {
-    const auto state = DescribeBackups(report, fs, /*of_replica=*/true);
+    const auto state = DescribeReplica(report, fs);
     json["replica"] = state ? BackupStateToJson(*state) : Json::object();
     json["replica"]["url"] = fs::ReplicaUrl(fs.replica());
   }

@@ -204,10 +204,9 @@ std::optional<BackupState> DescribeBackups(const ClusterReport& report, const pr
   if (of_replica) {
     interval_s = proto::ReplicaIntervalSeconds(interval_s);
     snapshot = root->replicated().replica_id() == fs.replica().id() ? root->replicated().id() : 0;
+    const int64_t since_s = std::max(Timestamp{fs.replica().added_ns()}.sec(), fs.fork().created_s());
     age_s =
-        snapshot != 0
-            ? root->replica_age_s()
-            : static_cast<uint64_t>(std::abs(report.time.sec() - Timestamp{fs.replica().added_ns()}.sec()));
+        snapshot != 0 ? root->replica_age_s() : static_cast<uint64_t>(std::abs(report.time.sec() - since_s));
   }
   BackupState state{.interval = seconds(fs.has_volume() && !of_replica ? 0 : interval_s)};
   state.snapshot = snapshot;
@@ -220,6 +219,21 @@ std::optional<BackupState> DescribeBackups(const ClusterReport& report, const pr
   }
   for (const proto::BackupStatus& status : root->backup_status()) {
     if (status.replica_id() == (of_replica ? fs.replica().id() : 0)) state.status = status;
+  }
+  return state;
+}
+
+std::optional<BackupState> DescribeReplica(const ClusterReport& report, const proto::FsInfo& fs) {
+  std::optional<BackupState> state = DescribeBackups(report, fs, /*of_replica=*/true);
+  if (!state) return state;
+  for (const proto::FsInfo& fork : report.file_systems.fs()) {
+    if (fork.fork().family_fs_id() != fs.fs_id() || fork.state() != proto::FS_INITED) continue;
+    // Nothing is known about a fork before its leader's first report, so it may have changed.
+    const BackupState unknown{.lag = std::chrono::seconds(1)};
+    const BackupState other = DescribeBackups(report, fork, /*of_replica=*/true).value_or(unknown);
+    state->lag = std::max(state->lag, other.lag);
+    if (state->status.error().empty() && !other.status.error().empty())
+      state->status.set_error(fmt::format("fork '{}': {}", fork.fs_name(), other.status.error()));
   }
   return state;
 }

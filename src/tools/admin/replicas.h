@@ -43,6 +43,9 @@ struct BackupState {
 // Returns nullopt if the leader of partition 0 has not replied, or if `of_replica` is set and there is none.
 std::optional<BackupState> DescribeBackups(const ClusterReport& report, const proto::FsInfo& fs,
                                            bool of_replica);
+// The same for the replica, which also holds the forks of `fs`: the lag and the error are those of the
+// family.
+std::optional<BackupState> DescribeReplica(const ClusterReport& report, const proto::FsInfo& fs);
 Json BackupStateToJson(const BackupState& state);
 
 }  // namespace curvefs::admin

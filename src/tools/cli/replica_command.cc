@@ -157,7 +157,7 @@ Status RunReplicaStatus(ReplicatedFs& target, ReplicaArgs& args) {
   if (target.cluster) {
     ASSIGN_OR_RETURN(const admin::ClusterReport report,
                      admin::CollectClusterReport(*target.cluster, admin::Verification::kNone));
-    const auto state = admin::DescribeBackups(report, target.info, /*of_replica=*/true);
+    const auto state = admin::DescribeReplica(report, target.info);
     if (!state) return {Code::kUnavailable, "the metadata is unavailable; 'curvefs status' shows why"};
     json.update(admin::BackupStateToJson(*state));
   } else {

@@ -87,7 +87,7 @@ Json RetentionToJson(const admin::ClusterReport& report, const proto::FsInfo& fs
             {"trash_truncated", retention.trash_truncated()}};
   if (const auto state = admin::DescribeBackups(report, fs, /*of_replica=*/false))
     json["backup"] = admin::BackupStateToJson(*state);
-  if (const auto state = admin::DescribeBackups(report, fs, /*of_replica=*/true)) {
+  if (const auto state = admin::DescribeReplica(report, fs)) {
     json["replica"] = admin::BackupStateToJson(*state);
     json["replica"]["url"] = fs::ReplicaUrl(fs.replica());
   }
