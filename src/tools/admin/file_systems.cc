@@ -374,10 +374,16 @@ Result<proto::FsInfo> CreateFsForImport(Cluster& cluster, const std::string& nam
   const auto existing = fs::FindFs(cluster.mds(), name);
   const bool resumes = existing && backup_id != 0 && existing->restoring().backup_id() == backup_id &&
                        existing->origin().uuid() == image.uuid();
-  if (existing && !resumes)
-    return Fail(Code::kExists, fmt::format("file system '{}' already exists; give the new one another name. "
-                                           "To make an earlier copy writable, see 'curvefs help takeover'",
-                                           name));
+  if (existing && !resumes) {
+    const bool is_copy = fs::StoreUuidOf(*existing) == image.uuid();
+    return Fail(
+        Code::kExists,
+        fmt::format("file system '{}' already exists{}", name,
+                    is_copy ? ", as the original or an earlier copy. If it is a read-only copy, see "
+                              "'curvefs help takeover'. For a further copy, give another name, and omit "
+                              "--takeover unless the existing one is to become read-only"
+                            : "; give the new one another name"));
+  }
   ASSIGN_OR_RETURN(
       proto::CreateFsRequest request,
       MakeCreateRequest(name, {.store = store,

@@ -193,7 +193,8 @@ Status ImportIntoNewClusterFs(ImportArgs& args, const tools::Original& original)
   args.Report({{"source", source}}, "created the file system " + source);
   if (const auto& forks = args.forks.restored; !forks.empty())
     args.Report({{"forks", forks}},
-                fmt::format("restored {}; see 'curvefs fork list {}'", CountOf(forks.size(), "fork"), name));
+                fmt::format("restored {}; 'curvefs fork list {}' shows their names for 'curvefs fs invite'",
+                            CountOf(forks.size(), "fork"), name));
   const Status has_all_forks = CheckAllForksRestored(cluster, name, args);
   if (!has_all_forks.ok() && !args.takeover) PrintWarning(has_all_forks.message());
   const bool invites = NewInvitation(cluster).has_value();
@@ -506,8 +507,9 @@ void AddRestoreCommand(Command& parent) {
                     "Restore the state as of a time, or of an age such as '10 minutes ago'.");
   command.AddOption("--standalone", "DIR", &args->dir,
                     "Restore into this missing or empty directory instead of a cluster.");
-  command.AddFlag("--takeover", &args->takeover,
-                  "Make the new file system the owner of the data store, and the original read-only.");
+  command.AddFlag(
+      "--takeover", &args->takeover,
+      "Make the new file system the owner of the store in --from. Its former owner can no longer modify it.");
   command.AddFlag("--allow-missing-objects", &args->allow_missing_objects,
                   "Restore even if some file data is missing from the store or from an imported bucket.");
   args->source.AddKeyOptions(command);

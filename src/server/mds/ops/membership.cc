@@ -19,7 +19,8 @@ constexpr std::string_view kTokenName = "token ", kAdministratorName = "invitati
 
 Status UnknownInvitation() {
   return {Code::kNotPermitted,
-          "the invitation is not valid: it has expired, was revoked or has been used; ask for a new one"};
+          "the invitation is not valid: it has expired, was revoked or used, or was copied incorrectly; ask "
+          "for a new one"};
 }
 
 bool HasExpired(int64_t expires_s, const OpContext& context) {
