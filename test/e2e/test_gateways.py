@@ -350,8 +350,11 @@ class TestNfs:
         for file, path in (unchanged, here / "p0/unchanged"), (moved, here / "p0/moved"):
             status = reconnected.fstat(file)
             assert (status.ino, status.size) == (path.stat().st_ino, path.stat().st_size)
-        with pytest.raises(OSError, match="NFS4ERR_STALE"):
-            reconnected.fstat(removed)
+        try:
+            # The inode remains until the mount has reported that the killed server no longer has it open.
+            assert reconnected.fstat(removed).nlink == 0
+        except OSError as error:
+            assert "NFS4ERR_STALE" in str(error)
         assert reconnected.read_file("/p0/moved") == b"longer"
 
     def test_commit_reports_writes_that_a_crash_of_the_mount_has_lost(self, gateway, client, here):
