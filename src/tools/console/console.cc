@@ -104,7 +104,11 @@ Json RetentionToJson(const admin::ClusterReport& report, const proto::FsInfo& fs
   return json;
 }
 
-std::string MountCommandFor(const admin::ClusterOptions& cluster, const proto::FsInfo& fs) {
+std::string MountCommandFor(const admin::ClusterOptions& cluster, const admin::ClusterReport& report,
+                            const proto::FsInfo& fs) {
+  // Only a cluster of `curvefs server` has hosts. Its clients have no certificates before they are invited.
+  if (report.topology.host_size() > 0 && cluster.tls.given())
+    return fmt::format("curvefs fs invite {}", fs.fs_name());
   std::string command = fmt::format("curvefs mount mds://{0}/{1} /mnt/{1}", cluster.mds, fs.fs_name());
   if (fs.require_token()) command += " --token-file FILE";
   if (fs.codes().encrypted_with() == "rsa key") command += " --encrypt-rsa-key FILE";
@@ -250,7 +254,8 @@ Result<Console::SamplePtr> Console::TakeSample() {
       report, admin::EvaluateHealth(report, std::bind_front(&admin::NamespaceInspector::PathOf, &inspector)));
   json["time"] = JsonTime(report.time);
   for (Json& fs : json["file_systems"])
-    fs["mount_command"] = MountCommandFor(cluster_.options(), *report.FindFs(fs["id"].get<uint32_t>()));
+    fs["mount_command"] =
+        MountCommandFor(cluster_.options(), report, *report.FindFs(fs["id"].get<uint32_t>()));
   json["replication"] = admin::CopysetsToJson(report);
   json["clients"] = json["operators"] = Json::array();
   if (report.mds_leader().empty()) return sample;

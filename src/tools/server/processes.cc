@@ -136,9 +136,9 @@ Status CheckPortsAreFree(const std::string& host, const std::vector<ProcessPlan>
   for (const ProcessPlan& process : processes) {
     for (uint16_t port : process.ports) {
       if (CanListen({host, port})) continue;
-      return {Code::kBusy,
-              fmt::format("port {} of {} is in use by another program; find it with 'ss -ltnp' and stop it",
-                          port, process.name)};
+      return {Code::kBusy, fmt::format("port {} of {} is in use; find the program with 'ss -ltnp'. It can be "
+                                       "part of a server that another user has started",
+                                       port, process.name)};
     }
   }
   return {};

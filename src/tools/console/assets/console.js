@@ -501,7 +501,9 @@ function renderFileSystems(cluster) {
   if (!fs)
     return ['fs-command', 'fs-retention', 'treemap', 'fs-quotas', 'fs-mounts'].forEach(id => byId(id).replaceChildren());
 
-  show('fs-command', card(`Mount ${fs.name}`, el('code.command', fs.mount_command)));
+  const hint = fs.mount_command.includes(' invite ')
+    ? [el('p', "Run this on a server, and pass the invitation that it prints to 'curvefs mount' on the client.")] : [];
+  show('fs-command', card(`Mount ${fs.name}`, ...hint, el('code.command', fs.mount_command)));
   show('fs-retention', placeholder(state.retention) ?? retentionCards(fs, state.retention, cluster.time));
   const crumbs = [fs, ...state.path].flatMap((step, depth) =>
     [el('button', {onclick: () => zoomTo(state.path.slice(0, depth))}, step.name), '/']);
