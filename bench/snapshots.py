@@ -307,9 +307,12 @@ def measure_forks():
     report("From the command to the first read on a new mount", f"{1000 * statistics.median(seconds):.0f} ms")
 
     def rates(name, top, round):
-        """Returns the seconds for reading and for rewriting a tree that has not been changed since it was cloned."""
+        """Returns the seconds for reading one tree and for rewriting another, both unchanged since they were cloned.
+
+        With one tree, the origin would save its old metadata for the access times, and a fork only for the rewrite.
+        """
         with mounted(name) as path:
-            return read_tree(path / top / f"copy{round}"), rewrite_tree(path / top / f"copy{round}")
+            return read_tree(path / top / f"copy{round}"), rewrite_tree(path / top / f"copy{round + 5}")
 
     chain = ["curvefs://bench/tree", *itertools.islice(names, 4)]
     for source, name in zip(chain, chain[1:]):
