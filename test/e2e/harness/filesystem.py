@@ -61,8 +61,14 @@ class Mount:
 
     def kill_processes(self):
         """Kills the mount's process and its supervisor, which leaves a dead mount."""
+        command = system.command_line_of(self.pid)
         system.kill_and_wait(self.supervisor_pid)
         assert system.has_exited(self.pid, DEADLINE)
+        # A child that invalidates a name retains the connection while it waits for the directory's lock, whose holder
+        # may wait for a reply. docs/troubleshooting.md describes this deadlock.
+        children = [pid for pid in system.all_pids() if command and system.command_line_of(pid) == command]
+        if any(not system.has_exited(pid, 1) and system.state_of(pid) == "D" for pid in children):
+            system.abort_connection(self.path)
 
     def crash(self, number=signal.SIGKILL):
         """Kills only the mount's process, and waits until the supervisor has replaced it."""

@@ -17,6 +17,7 @@ from harness.util import DEADLINE, opened, require_programs, wait_until
 _libc = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNS, _CLONE_NEWNET = 0x20000, 0x40000000
 _MS_REC, _MS_PRIVATE = 0x4000, 1 << 18
+_MNT_FORCE = 1
 _MNT_DETACH = 2
 
 _has_private_mounts = False
@@ -152,6 +153,13 @@ def is_mounted(path):
 def detach(path):
     """Unmounts lazily, like `umount -l`. Does nothing if `path` is not a mount point."""
     _libc.umount2(os.fsencode(path), _MNT_DETACH)
+
+
+def abort_connection(path):
+    """Fails all requests to the FUSE mount at `path`, like `umount -f`, but leaves it mounted."""
+    busy = os.open(path, os.O_PATH)
+    _libc.umount2(os.fsencode(path), _MNT_FORCE)
+    os.close(busy)
 
 
 def _unshare_network():
