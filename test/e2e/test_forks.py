@@ -14,8 +14,8 @@ from harness.control import send_command
 from harness.s3 import start_test_server
 from harness.sandbox import ANY_FAILURE
 from harness.system import frozen
-from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, partition_of, raises_errno,
-                          stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
+from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, opened, partition_of,
+                          raises_errno, stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
 
 DATA = os.urandom(3 * MIB)
 
@@ -218,6 +218,37 @@ def test_tenant_forks_only_its_own_directory(box, cluster):
     for member in child, survivor:
         wait_until(lambda: "created with the fork" not in member.curvefs("fs", "token", "list", member.name).stdout,
                    "the fork loses its token")
+
+
+@pytest.mark.long
+def test_partitions_of_a_fork_learn_that_a_directory_has_moved(box, cluster):
+    """A fork without quotas does not count its usage, but its copysets still need the ancestors of their inodes."""
+    fs = cluster.create_fs(box, "--partitions", 2, "--require-token")
+    fs.env["CURVEFS_TOKEN"] = fs.create_token("admin")[1].read_text().strip()
+    with fs.mount() as origin:
+        for name in "abcd":
+            (origin / name).mkdir()
+        outer = origin / "a"
+        inner = next(origin / name for name in "bcd" if partition_of(origin / name) != partition_of(outer))
+        (origin / "tenant").mkdir()
+        inner.rename(outer / "inner")
+        outer.rename(origin / "tenant/outer")
+        child = fork(fs, origin, "child")
+    token = child.create_token("tenant", "--subdir", "/tenant")[1].read_text().strip()
+    admin, tenant = child.mount(), child.mount(env={"CURVEFS_TOKEN": token})
+    names = map(str, itertools.count())
+    with opened(tenant / "outer/inner", os.O_RDONLY) as fd:
+        def is_refused():
+            try:
+                os.mkdir(next(names), dir_fd=fd)
+                os.fsync(fd)
+            except OSError:
+                return True
+            return False
+        assert not is_refused()
+        (admin / "tenant/outer").rename(admin / "outer")
+        wait_until(is_refused, "the tenant loses its access", 20, interval=0.2)
+    tenant.umount(code=None)
 
 
 @pytest.mark.long

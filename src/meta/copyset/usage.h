@@ -144,6 +144,9 @@ class UsageTree {
   // Returns and clears the shared directories that have been moved or removed.
   std::vector<InodeId> TakeMovedDirectories() { return std::exchange(moved_, {}); }
   bool has_moved_directories() const { return !moved_.empty(); }
+  // Adds a directory to them. An incomplete tree does not know which ones are shared, so its owner must do
+  // this.
+  void NoteMoved(InodeId dir) { moved_.push_back(dir); }
 
  private:
   using Node = UsageForest::Node;

@@ -235,9 +235,12 @@ void UsageExchange::Tick() {
 void UsageExchange::BeforeApply(FsId fs, std::span<const meta::UsageChange> changes) {
   for (const meta::UsageChange& change : changes) {
     const auto& [inode, before, after] = change;
-    const bool moves = before.is_dir && after.primary_parent && before.primary_parent != after.primary_parent;
-    Incarnation* current = moves ? Current(fs) : nullptr;
+    const bool leaves = before.is_dir && before.primary_parent != after.primary_parent;
+    Incarnation* current = leaves ? Current(fs) : nullptr;
     if (current == nullptr) continue;
+    // A fork may never count its usage, but the other copysets confine tokens by these parents.
+    if (!current->tree().complete() && current->authority.IsShared(inode)) current->tree().NoteMoved(inode);
+    if (!after.primary_parent) continue;
     const meta::Allowance remote = current->tree().Describe(inode).remote.amount();
     for (const auto& [quota, growth] : current->tree().Growth({&change, 1})) {
       current->holds.Add({.subject = quota.dir,
