@@ -221,6 +221,28 @@ def test_tenant_forks_only_its_own_directory(box, cluster):
 
 
 @pytest.mark.long
+def test_new_leader_of_a_fork_resumes_counting_its_usage(box, cluster):
+    fs = cluster.create_fs(box, "--partitions", 2)
+    with fs.mount() as origin:
+        for name in "abcd":
+            (origin / name).mkdir()
+        remote = next(name for name in "abcd" if partition_of(origin / name) != partition_of(origin.path))
+        child = fork(fs, origin, "child")
+    with child.mount() as mount:
+        assert os.getxattr(mount, "curvefs.dir.rfiles") == b"0"
+        copyset = child.copysets()[1]
+        peers = next(row["peers"] for row in fs.json("copyset", "list") if row["copyset"] == copyset)
+
+        def transfer():
+            leader = fs.json("copyset", "status", copyset, "--server", peers[0]["address"])[0]["leader"]
+            old, new, *_ = sorted(peers, key=lambda peer: peer["replica"] != leader)
+            return fs.curvefs("copyset", "transfer", copyset, new["replica"], "--server", old["address"])
+        wait_until(transfer, "the copyset has another leader", retry_on=AssertionError)
+        write_synced(mount / remote / "file", DATA)
+        wait_until(lambda: os.getxattr(mount, "curvefs.dir.rfiles") == b"1", "the new leader reports the file", 20)
+
+
+@pytest.mark.long
 def test_partitions_of_a_fork_learn_that_a_directory_has_moved(box, cluster):
     """A fork without quotas does not count its usage, but its copysets still need the ancestors of their inodes."""
     fs = cluster.create_fs(box, "--partitions", 2, "--require-token")

@@ -271,8 +271,8 @@ void UsageAuthority::Pump() {
   for (const InodeId id : std::set(rounds_)) Settle(id);
   const SteadyTime now = host_.now();
   for (auto& [copyset, subscriber] : subscribers_) {
-    const bool due = (!subscriber.heard && !host_.IsCountDeferred()) || !subscriber.updates.empty() ||
-                     (!subscriber.has_quotas && !counted_);
+    const bool lacks_usage = (!subscriber.heard || subscriber.count_deferred) && !host_.IsCountDeferred();
+    const bool due = lacks_usage || !subscriber.updates.empty() || (!subscriber.has_quotas && !counted_);
     if (due && !subscriber.poking && now >= subscriber.poke_at) Poke(copyset, subscriber);
   }
 }
@@ -284,8 +284,10 @@ void UsageAuthority::Poke(uint64_t copyset, Subscriber& subscriber) {
   request.set_poke(true);
   request.set_wants_usage(!host_.IsCountDeferred());
   request.set_has_quotas(host_.tree().has_quotas());
-  host_.Send(copyset, std::move(request), [this, copyset, &subscriber](const auto& reply) {
+  const bool starts_count = request.wants_usage() && std::exchange(subscriber.count_deferred, false);
+  host_.Send(copyset, std::move(request), [this, copyset, starts_count, &subscriber](const auto& reply) {
     subscriber.poking = false;
+    subscriber.count_deferred |= starts_count && !reply;
     if (reply) {
       NoteQuotasOf(copyset, reply->has_quotas());
       return subscriber.unreachable_since.reset();

@@ -41,6 +41,9 @@ class UsageAuthority {
   bool PeersMayHaveQuotas() const;
   // Records whether another copyset knows of a quota.
   void NoteQuotasOf(uint64_t copyset, bool any);
+  // The copyset does not count its usage, as a new leader of a fork. It will be asked to once this one
+  // counts.
+  void NoteCountDeferredBy(uint64_t copyset) { subscribers_[copyset].count_deferred = true; }
   bool InRound(InodeId subject) const { return rounds_.contains(subject); }
   bool recalling() const { return recalling_; }  // See UsageSubscriber::recalling.
 
@@ -71,6 +74,7 @@ class UsageAuthority {
     SteadyTime round_began{};
   };
   struct Subscriber {
+    bool count_deferred = false;
     uint64_t incarnation = 0, sequence = 0;
     uint64_t report = 0;  // Counts the requests with `first`.
     bool complete = false, heard = false, poking = false;

@@ -268,7 +268,8 @@ void UsageExchange::Serve(const proto::SyncUsageRequest& request, const SyncDone
     return done(Fail(Code::kUnavailable, "the copyset is not tracking this file system's usage"));
   if (request.poke()) {
     current->subscriber.OnPoke(request.from_copyset_id(), request.incarnation());
-    if (request.wants_usage()) current->RequireCount();
+    request.wants_usage() ? current->RequireCount()
+                          : current->authority.NoteCountDeferredBy(request.from_copyset_id());
     if (request.has_quotas()) current->authority.NoteQuotasOf(request.from_copyset_id(), true);
     proto::SyncUsageResponse response;
     response.set_has_quotas(current->tree().has_quotas());
