@@ -461,15 +461,20 @@ Result<std::string> Mount::Read(const File& file, bool revalidates) {
 
 Result<std::string> Mount::ReadFile(const std::string& path) {
   Result<std::string> bytes;
-  RETURN_IF_ERROR(WithFile(path, O_RDONLY, [&](const File& file) {
+  RETURN_IF_ERROR(WithFile(path, O_RDONLY, [&](const File& file) -> Status {
     // Meanwhile the file may be modified, compacted or deleted.
     if (os::Chance(0.02) && Read(file)) {
       os::Sleep(os::Between(100ms, 15s));
       bytes = Read(file);
-      // A new leader cannot attribute an orphan to the tenant if its directory is gone too. See
-      // docs/design/cluster.md.
+      // Neither a new leader nor a new session can attribute an orphan to the tenant if its directory is gone
+      // too. See docs/design/cluster.md.
       if (!bytes && bytes.error() == Code::kNotFound && is_tenant && !scenario().is_calm())
         return bytes.error();
+      if (!bytes && bytes.error().message().contains("lost in a restart") && is_tenant) {
+        const auto current = Stat(path);
+        if (!current) return current.error();
+        if (current->id != file.inode) return Code::kNotFound;
+      }
       return bytes ? Status()
                    : Status(Code::kIo, fmt::format("cannot read an open file again: {}", bytes.error()));
     }
