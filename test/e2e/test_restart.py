@@ -23,6 +23,7 @@ from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS
 from harness.util import (DEADLINE, MIB, MOUNT_FAILED, USAGE_ERROR, fsync, long, opened, outcome, require_programs,
                           wait_until, write_synced)
+from harness.workloads import RenameStorm
 
 NO_BACKGROUND_SYNC = ["--commit-interval", "60s"]
 
@@ -707,6 +708,40 @@ def test_restart_never_continues_on_another_file_system(box, standalone, mount, 
     assert standalone.dir.exists() == replaced
     assert system.has_exited(mount.supervisor_pid, DEADLINE)
     mount.detach()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["mount", "umount"])
+def test_next_command_ends_the_deadlock_of_a_killed_mount(box, cluster_fs, command):
+    """The child that invalidates a name survives SIGKILL while it waits for the directory, and retains the connection."""
+    def kill_during_an_invalidation():
+        victim = cluster_fs.mount()
+        storms = [RenameStorm(box, victim.path, f"{victim.pid}-{i}") for i in range(8)]
+
+        def kill_if_a_child_waits():
+            system.send_signal(victim.pid, signal.SIGSTOP)
+            time.sleep(0.05)
+            waits = any(system.parent_of(pid) == victim.pid and system.state_of(pid) == "D" for pid in system.all_pids())
+            system.send_signal(*((victim.supervisor_pid, signal.SIGKILL) if waits else (victim.pid, signal.SIGCONT)))
+            return waits
+
+        wait_until(kill_if_a_child_waits, "a child of the mount waits for the directory")
+        time.sleep(1)
+        if any(storm.running() for storm in storms):
+            return victim, storms
+        victim.detach()
+
+    other = cluster_fs.mount()
+    RenameStorm.create_directories(other)
+    cause = RenameStorm(box, other.path, "other")
+    victim, storms = wait_until(kill_during_an_invalidation, "calls hang")
+    victim.active = False
+    if command == "mount":
+        assert (cluster_fs.mount(at=victim.path) / "d0").is_dir()
+    else:
+        victim.umount()
+    for storm in *storms, cause:
+        storm.stop(allow_error=True)
 
 
 def test_signal_to_both_processes_counts_once(standalone):

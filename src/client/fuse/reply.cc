@@ -2,6 +2,7 @@
 
 #include <limits.h>
 #include <sched.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <sys/wait.h>
@@ -49,6 +50,8 @@ bool NotifyInvalInode(int fd, InodeId inode, int64_t offset, int64_t len) {
 }
 
 thread_local SentReply last_reply;
+
+int identifying_fd = -1;  // See IdentifyWaitingChildrenBy.
 
 }  // namespace
 
@@ -241,7 +244,8 @@ int WaitForKernel([[maybe_unused]] int keep_fd, const std::function<int()>& func
   } job{keep_fd, function};
   const auto run = [](void* argument) {
     Job& own = *static_cast<Job*>(argument);
-    UnshareDescriptorsExcept(own.fd);
+    ::prctl(PR_SET_NAME, kWaitingChildName);
+    UnshareDescriptorsExcept(own.fd, identifying_fd);
     own.result = own.function();
     return 0;
   };
@@ -252,6 +256,10 @@ int WaitForKernel([[maybe_unused]] int keep_fd, const std::function<int()>& func
   }
   return job.result;
 #endif
+}
+
+void IdentifyWaitingChildrenBy(int fd) {
+  identifying_fd = fd;
 }
 
 bool InvalidateAttributes(int fd, InodeId inode) {

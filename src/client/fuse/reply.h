@@ -109,6 +109,12 @@ const SentReply& LastReplyOfThread();
 // -1.
 int WaitForKernel(int keep_fd, const std::function<int()>& function);
 
+// WaitForKernel waits in a child process with this name, which can outlive a killed mount.
+inline constexpr char kWaitingChildName[] = "curvefs-wait";
+// Makes those children retain `fd`, by which other processes can tell to which mount they belong. Call it
+// before any thread is started.
+void IdentifyWaitingChildrenBy(int fd);
+
 // Invalidates the cached attributes of an inode. Returns false if the kernel does not have the inode.
 bool InvalidateAttributes(int fd, InodeId inode);
 // Invalidates the cached attributes and listing of a directory.

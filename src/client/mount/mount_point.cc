@@ -2,27 +2,49 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/mount.h>
 #include <sys/statfs.h>
 #include <unistd.h>
 
 #include <cerrno>
+#include <fstream>
 #include <thread>
 
-#include "client/local_state/mount_table.h"
 #include "client/mount/mount_report.h"
 #include "common/base/format.h"
 
 namespace curvefs::mount {
+namespace {
+
+// Gives processes that have just been killed time to exit. Returns whether no process of `mount` is visible.
+bool AwaitKilledProcesses(const fs::MountEntry& mount) {
+  while (const auto process = MountProcess::Find(mount)) {
+    if (!process->AwaitExit(std::chrono::seconds(1))) return false;
+  }
+  return true;
+}
+
+}  // namespace
+
+void AbortOrphanedConnection(const fs::MountEntry& mount) {
+  // Only a caller that sees the child can conclude that there is no supervisor.
+  if (!MountProcess::Find(mount, MountProcess::Role::kWaitingChild) || MountProcess::Find(mount)) return;
+  // The first way needs the file system fusectl, and the second needs privileges.
+  const std::string minor = mount.device.substr(mount.device.find(':') + 1);
+  if (std::ofstream("/sys/fs/fuse/connections/" + minor + "/abort") << 1 << std::flush) return;
+  const int keep_mounted = ::open(mount.mount_point.c_str(), O_PATH | O_CLOEXEC);
+  ::umount2(mount.mount_point.c_str(), MNT_FORCE | UMOUNT_NOFOLLOW);
+  if (keep_mounted >= 0) ::close(keep_mounted);
+}
 
 Status CheckNotMounted(const std::string& mount_point) {
   const auto mount = fs::FindMount(mount_point);
   if (!mount) return {};
   // Prefer the process table: statfs blocks while the process is stopped or its servers are unreachable.
-  if (const auto process = MountProcess::Find(*mount)) {
-    constexpr auto kExitTime = std::chrono::seconds(1);  // for a process that has just been killed
-    if (process->AwaitExit(kExitTime)) return {};
-  } else if (struct statfs st{}; ::statfs(mount_point.c_str(), &st) != 0) {
-    if (errno == ENOTCONN || errno == ECONNABORTED) return {};
+  if (AwaitKilledProcesses(*mount)) {
+    AbortOrphanedConnection(*mount);
+    struct statfs st{};
+    if (::statfs(mount_point.c_str(), &st) != 0 && (errno == ENOTCONN || errno == ECONNABORTED)) return {};
   }
   if (!fs::FindMount(mount_point)) return {};
   return {Code::kBusy,

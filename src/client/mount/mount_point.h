@@ -4,9 +4,15 @@
 
 #include <string>
 
+#include "client/local_state/mount_table.h"
 #include "common/base/status.h"
 
 namespace curvefs::mount {
+
+// Fails all requests to `mount` if its processes were killed, but a child of fuse::WaitForKernel keeps the
+// connection open. That child waits for a lock whose holder waits for a reply, so neither would ever
+// continue. Best effort.
+void AbortOrphanedConnection(const fs::MountEntry& mount);
 
 // Returns kBusy if a live CurveFS mount is at `mount_point`. A mount whose process has died passes.
 Status CheckNotMounted(const std::string& mount_point);

@@ -18,6 +18,7 @@
 #include <sstream>
 #include <utility>
 
+#include "client/fuse/reply.h"
 #include "client/local_state/mount_table.h"
 #include "common/base/hash.h"
 
@@ -70,6 +71,13 @@ bool HasExited(int process) {
     if (line.starts_with("Threads:") && line != "Threads:\t1") return false;
   }
   return true;
+}
+
+MountProcess::Role RoleOf(const std::filesystem::path& process) {
+  std::string name;
+  std::getline(std::ifstream(process / "comm"), name);
+  return name == fuse::kWaitingChildName ? MountProcess::Role::kWaitingChild
+                                         : MountProcess::Role::kSupervisor;
 }
 
 // Root in a container has uid 0 as well, and can gain all capabilities in a user namespace of its own.
@@ -158,7 +166,7 @@ void AwaitPreviousMounts(const MountResources& resources, bool uploads) {
   for (const std::string& lock : resources.locks) own_locks.insert(Hash(lock));
   const auto is_own = [&](const std::string& lock) { return own_locks.contains(lock); };
   const SteadyTime start = Clock::System().Steady();
-  for (const MountProcess& process : MountProcess::List(::geteuid())) {
+  for (const MountProcess& process : MountProcess::List(::geteuid(), MountProcess::Role::kSupervisor)) {
     if (process.pid() == ::getpid()) continue;
     std::istringstream hashes(ReadText(process.report_).resources);
     std::string mount_point;
@@ -201,6 +209,7 @@ int MountReport::Create() {
 
 MountReport::MountReport(int fd, const MountResources& resources)
     : fd_(fd), resources_(FormatResources(resources)) {
+  fuse::IdentifyWaitingChildrenBy(fd_);
   // A restarted process continues the count.
   std::istringstream(ReadText(fd_).reopened) >> reopens_;
 }
@@ -250,10 +259,10 @@ void MountReport::Reopened(const Status& result) {
   Write();
 }
 
-std::optional<MountProcess> MountProcess::Find(const fs::MountEntry& mount) {
+std::optional<MountProcess> MountProcess::Find(const fs::MountEntry& mount, Role role) {
   const std::string& device = mount.device;
   std::optional<MountProcess> detached;
-  for (MountProcess& process : List(OwnerOfMount(mount))) {
+  for (MountProcess& process : List(OwnerOfMount(mount), role)) {
     const Text text = ReadText(process.report_);
     if (text.device != "device " + device || text.state != "mounted") continue;
     // A process that has not yet noticed its unmount still reports a device number that may be reused.
@@ -264,7 +273,7 @@ std::optional<MountProcess> MountProcess::Find(const fs::MountEntry& mount) {
   return detached;
 }
 
-std::vector<MountProcess> MountProcess::List(uint32_t owner) {
+std::vector<MountProcess> MountProcess::List(uint32_t owner, Role role) {
   namespace fs = std::filesystem;
   std::vector<MountProcess> processes;
   std::error_code ignored;
@@ -288,7 +297,7 @@ std::vector<MountProcess> MountProcess::List(uint32_t owner) {
       if (::lstat(fd->path().c_str(), &link) != 0 || (link.st_mode & 0600) != 0600) continue;
       found.report_ = OpenMemfdOf(uid, fd->path());
       if (found.report_ < 0) continue;
-      processes.push_back(std::move(found));
+      if (RoleOf(process.path()) == role) processes.push_back(std::move(found));
       break;
     }
   }

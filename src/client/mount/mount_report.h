@@ -79,8 +79,12 @@ class MountReport {
 // The reading side: a handle for a mount process and its report.
 class MountProcess {
  public:
-  // Returns the process that serves `mount`, if the caller can see it.
-  static std::optional<MountProcess> Find(const fs::MountEntry& mount);
+  enum class Role {
+    kSupervisor,    // Represents the mount. If there is no supervisor, the mount process does.
+    kWaitingChild,  // See fuse::WaitForKernel.
+  };
+  // Returns a process that has this role for `mount`, if the caller can see one.
+  static std::optional<MountProcess> Find(const fs::MountEntry& mount, Role role = Role::kSupervisor);
   MountProcess(MountProcess&& other) noexcept;
   ~MountProcess();
 
@@ -101,7 +105,7 @@ class MountProcess {
  private:
   friend void AwaitPreviousMounts(const MountResources& resources, bool uploads);
   // Returns the mount processes of `owner` and of root that the caller may inspect.
-  static std::vector<MountProcess> List(uint32_t owner);
+  static std::vector<MountProcess> List(uint32_t owner, Role role);
   MountProcess(int64_t pid, int handle, int report) : pid_(pid), handle_(handle), report_(report) {}
   int64_t pid_;
   int handle_, report_;  // `handle_` is a descriptor of /proc/PID. A pidfd would need Linux 5.3.

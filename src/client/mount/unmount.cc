@@ -14,6 +14,7 @@
 
 #include "client/local_state/fs_dir.h"
 #include "client/local_state/mount_table.h"
+#include "client/mount/mount_point.h"
 #include "client/mount/mount_report.h"
 #include "common/base/format.h"
 
@@ -149,6 +150,7 @@ Status Unmount(const std::string& path, const UnmountOptions& options) {
   const std::string mount_point = fs::AbsolutePath(path);
   ASSIGN_OR_RETURN(const fs::MountEntry mount, fs::FindMount(mount_point));
   const auto process = MountProcess::Find(mount);
+  if (!process) AbortOrphanedConnection(mount);
   const uint64_t superblock = SuperblockId(mount.device);
   RETURN_IF_ERROR(DetachMountPoint(mount_point, options));
   // The process ignores SIGUSR1 while it is mounted, so the signal must follow the detach. If it is lost, the

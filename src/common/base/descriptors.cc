@@ -4,6 +4,7 @@
 #include <sched.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <cstring>
 
@@ -30,14 +31,16 @@ void CloseOtherDescriptorsOnSpawn(posix_spawn_file_actions_t* actions) {
   for (int fd = STDERR_FILENO + 1; fd < end; ++fd) (void)::posix_spawn_file_actions_addclose(actions, fd);
 }
 
-void UnshareDescriptorsExcept(int fd) {
+void UnshareDescriptorsExcept(int a, int b) {
   constexpr long kCloseRange = 436;  // close_range(2) of Linux 5.9, which has one number everywhere.
   constexpr unsigned kCloseRangeUnshare = 2;
-  if (::syscall(kCloseRange, fd + 1, ~0U, kCloseRangeUnshare) == 0) {
-    if (fd > 0) ::syscall(kCloseRange, 0, fd - 1, 0);
+  const auto [low, high] = std::minmax(a, b);
+  if (::syscall(kCloseRange, high + 1, ~0U, kCloseRangeUnshare) == 0) {
+    if (low + 1 < high) ::syscall(kCloseRange, low + 1, high - 1, 0);
+    if (low > 0) ::syscall(kCloseRange, 0, low - 1, 0);
   } else if (::unshare(CLONE_FILES) == 0) {
     for (int other = DescriptorTableSize(); other >= 0; --other) {
-      if (other != fd) ::close(other);
+      if (other != a && other != b) ::close(other);
     }
   }
 }
