@@ -11,6 +11,7 @@ import glob
 import json
 import os
 import sys
+import textwrap
 import xml.etree.ElementTree as xml
 
 
@@ -80,8 +81,9 @@ def count_pytest(directory):
     passed, failed, skipped = 0, [], []
     for case in xml.parse(report).getroot().iter("testcase"):
         name = f"{case.get('classname')}::{case.get('name')}"
-        if case.find("failure") is not None or case.find("error") is not None:
-            failed.append(name)
+        if problems := case.findall("failure") + case.findall("error"):
+            # The end of a long log is often all that a reader gets.
+            failed.append(f"{name}\n    {textwrap.shorten(problems[0].get('message', ''), 1500)}")
         elif case.find("skipped") is not None:
             skipped.append(f"{name} ({case.find('skipped').get('message')})")
         else:

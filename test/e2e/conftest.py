@@ -221,7 +221,10 @@ def any_s3(s3_kind, third_party_servers, module_box, box):
 
 @pytest.fixture(scope="module")
 def cluster(module_box):
-    """A cluster with one etcd member, one MDS and three metaservers. Tests share it and must not break it."""
+    """A cluster with one etcd member, one MDS and three metaservers. Tests share it and must not break it.
+
+    It need not be healthy, because it retains the file systems of earlier tests, whose S3 servers have stopped.
+    """
     return Cluster(module_box).up_small()
 
 

@@ -41,9 +41,9 @@ def backup_ids(mount):
 
 @pytest.mark.long
 @pytest.mark.parametrize("passphrase", [None, full("known to all tenants")])
-def test_restore_needs_the_recovery_key_and_stays_protected(box, cluster, s3, passphrase):
+def test_restore_needs_the_recovery_key_and_stays_protected(box, private_cluster, s3, passphrase):
     box.env.update(CURVEFS_PASSPHRASE=passphrase)
-    fs = cluster.fs(box, "encrypted" if passphrase else "plain")
+    fs = private_cluster.fs(box, "encrypted" if passphrase else "plain")
     created = fs.json("fs", "create", fs.name, "--data", "s3://bucket/fs", *s3.options, "--require-token")
     key, wrong = box.write("key", created["recovery_key"]), box.write("wrong", "recovery_" + 64 * "0")
     with fs.mount("--token-file", fs.create_token("admin")[1]) as mount:
@@ -54,15 +54,15 @@ def test_restore_needs_the_recovery_key_and_stays_protected(box, cluster, s3, pa
     for i, options in enumerate([["--subdir", "/tenant"], ["--read-only"]]):
         with fs.mount("--token-file", fs.create_token(i, *options)[1]) as mount:
             box.curvefs("backup", "verify", mount, code=ANY_FAILURE)
-    cluster.wait_for_finding("backups", object=fs.name, cause="recovery key")
-    cluster.wait_until_healthy()
+    private_cluster.wait_for_finding("backups", object=fs.name, cause="recovery key")
+    private_cluster.wait_until_healthy()
     fs.curvefs("fs", "recovery-key", "confirm", fs.name, wrong, code=ANY_FAILURE)
     assert not fs.info()["recovery_key_confirmed"]
     fs.curvefs("fs", "recovery-key", "confirm", fs.name, key)
     assert fs.info()["recovery_key_confirmed"]
 
     restore = ["restore", "--from", "s3://bucket/fs", *s3.options]
-    alone, copy = Standalone(box), cluster.fs(box, f"{fs.name}-copy")
+    alone, copy = Standalone(box), private_cluster.fs(box, f"{fs.name}-copy")
     box.curvefs(*restore, "--standalone", alone.dir, code=ANY_FAILURE, says="--recovery-key-file")
     box.curvefs(*restore, "--standalone", alone.dir, "--recovery-key-file", wrong, code=ANY_FAILURE, says="another")
     box.curvefs(*restore, "--standalone", alone.dir, "--recovery-key-file", key, "--takeover")
@@ -160,10 +160,10 @@ def start_minio_with_policy(box, user):
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["builtin", full("minio")])
-def test_mount_works_without_deleting_or_reading_backups(box, cluster, kind):
+def test_mount_works_without_deleting_or_reading_backups(box, private_cluster, kind):
     user = ("mounts", "secret-of-mounts")
     s3, mc = start_minio_with_policy(box, user) if kind == "minio" else (start_test_server(box), None)
-    fs = cluster.create_fs(box, "--require-token", *s3.options, data="s3://bucket/home")
+    fs = private_cluster.create_fs(box, "--require-token", *s3.options, data="s3://bucket/home")
     token = ["--token-file", fs.create_token("admin")[1]]
     if mc:
         weak = dict(zip(WITHOUT_KEYS, user))
@@ -185,7 +185,7 @@ def test_mount_works_without_deleting_or_reading_backups(box, cluster, kind):
     fs.curvefs("fs", "keys", "set", fs.name, "--maintenance")
     wait_until(lambda: fs.info()["maintenance"]["freed_objects"] == 0, "the service deletes the freed objects", interval=0.5)
     assert [row["id"] for row in box.json("backup", "list", "s3://bucket/home", *s3.options)] == [newest]
-    cluster.wait_until_healthy()
+    private_cluster.wait_until_healthy()
     mount.umount()
     assert "failed" not in mount.log()
     assert fs.fsck(*token)["leaked_objects"] == 0

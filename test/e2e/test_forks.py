@@ -274,8 +274,8 @@ def test_partitions_of_a_fork_learn_that_a_directory_has_moved(box, cluster):
 
 
 @pytest.mark.long
-def test_forks_share_caches(box, cluster, s3):
-    fs = cluster.create_fs(box, *s3.options, data="s3://bucket/fs", name="cached")
+def test_forks_share_caches(box, private_cluster, s3):
+    fs = private_cluster.create_fs(box, *s3.options, data="s3://bucket/fs", name="cached")
     with fs.mount() as mount:
         (mount / "dir").mkdir()
         write_synced(mount / "dir/file", DATA)
@@ -492,8 +492,8 @@ def test_fsck_counts_the_copies_between_the_partitions_of_a_fork(box, cluster):
 
 
 @pytest.mark.long
-def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, cluster):
-    fs = cluster.create_fs(box, "--partitions", 2, "--trash", "1d")
+def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, private_cluster):
+    fs = private_cluster.create_fs(box, "--partitions", 2, "--trash", "1d")
     with fs.mount() as origin:
         for name in "inside", "outside":
             (origin / name).mkdir()
@@ -524,7 +524,7 @@ def test_files_that_a_fork_hides_do_not_distort_its_capacity(box, cluster):
     assert part.json("quota", "check", part.name)["wrong"] == 0
     mount = whole.mount()
     wait_until(lambda: shutil.disk_usage(mount).free > 4 * MIB, "df leaves out the trash of the origin")
-    cluster.wait_until_healthy()
+    private_cluster.wait_until_healthy()
 
 
 @pytest.mark.long
