@@ -29,6 +29,8 @@ if(CCACHE)
 endif()
 
 add_compile_definitions(CURVEFS_VERSION="${PROJECT_VERSION}" CURVEFS_INJECTED_BUGS=$<BOOL:${CURVEFS_INJECTED_BUGS}>)
+# Protobuf would seed its maps with the CPU's cycle counter, which the simulator cannot control.
+add_compile_definitions(GOOGLE_PROTOBUF_NO_RDTSC)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
 # Makes __FILE__ relative, so that ccache can share objects between clones.
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)

@@ -1,6 +1,7 @@
 // An allocator whose addresses depend only on the seed. They determine the order of hash tables and of sets
 // of pointers, and therefore that of messages. A sanitizer needs its own allocator, so its runs differ from
 // the others.
+#include <absl/container/flat_hash_set.h>
 #include <absl/hash/hash.h>
 #include <sys/mman.h>
 
@@ -13,6 +14,10 @@
 #if !defined(CURVEFS_ASAN) && !defined(CURVEFS_TSAN)
 // Abseil seeds its hashes with this address, which would otherwise be in a shared library.
 const void* const absl::hash_internal::MixingHashState::kSeed = &kSeed;
+// Debian compiles Abseil with assertions, and its hash tables then place elements at random.
+bool absl::container_internal::ShouldInsertBackwards(size_t, const ctrl_t*) {
+  return false;
+}
 
 namespace {
 

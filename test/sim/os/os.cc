@@ -137,6 +137,16 @@ int FindThreadLocals(dl_phdr_info* object, size_t, void*) {
   return 0;
 }
 
+// The addresses of local variables influence a run, like those in the heap (see heap.cc).
+void* NextStackAddress() {
+#if defined(CURVEFS_ASAN) || defined(CURVEFS_TSAN)
+  return nullptr;
+#else
+  static constinit uintptr_t next = uintptr_t{1} << 45;
+  return reinterpret_cast<void*>(next += kStackBytes);
+#endif
+}
+
 void RunTask() {
   SIM_IF_ASAN(__sanitizer_finish_switch_fiber(nullptr, nullptr, nullptr));
   std::optional<IgnoreRaces> ignore(std::in_place);
@@ -162,7 +172,7 @@ Task& StartTask(Process& process, std::function<void()> body) {
   const IgnoreRaces ignore;
   if (state.idle_tasks.empty()) {
     Task* task = state.idle_tasks.emplace_back(new Task);
-    void* stack = ::mmap(nullptr, kStackBytes, PROT_READ | PROT_WRITE,
+    void* stack = ::mmap(NextStackAddress(), kStackBytes, PROT_READ | PROT_WRITE,
                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
     CURVEFS_CHECK(stack != MAP_FAILED && ::mprotect(stack, 1, PROT_NONE) == 0);
     task->stack = {static_cast<char*>(stack), kStackBytes};
