@@ -237,7 +237,7 @@ void StoreOwnership::Start(bool advance_now) {
   task_.Schedule();
 }
 
-void StoreOwnership::AdvanceIfModified() {
+void StoreOwnership::AdvanceOrCheckOwner() {
   RelockableMutexLock lock(mu_);
   if (!running_) return;
   const bool last = stopping_;

@@ -103,7 +103,7 @@ class StoreOwnership {
   Status Evaluate(const OwnerRecord& record, const MetadataGeneration::State& state);
   Status Advance(std::optional<uint64_t> modified_at);
   void AdvanceOrRetryLater(std::optional<uint64_t> modified_at);
-  void AdvanceIfModified();
+  void AdvanceOrCheckOwner();
 
   const OwnerMarker marker_;
   const std::shared_ptr<MetadataGeneration> metadata_;
@@ -124,7 +124,7 @@ class StoreOwnership {
   bool renewing_ CURVEFS_GUARDED_BY(mu_) = false;
   bool stopping_ CURVEFS_GUARDED_BY(mu_) = false;
   bool running_ CURVEFS_GUARDED_BY(mu_) = false;
-  DeferredTask task_{options_.advance_interval, [this] { AdvanceIfModified(); }};
+  DeferredTask task_{options_.advance_interval, [this] { AdvanceOrCheckOwner(); }};
 };
 
 // Returns a store that checks `ownership` before it passes a write or a deletion to `store`.

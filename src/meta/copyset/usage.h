@@ -144,8 +144,8 @@ class UsageTree {
   // Returns and clears the shared directories that have been moved or removed.
   std::vector<InodeId> TakeMovedDirectories() { return std::exchange(moved_, {}); }
   bool has_moved_directories() const { return !moved_.empty(); }
-  // Adds a directory to them. An incomplete tree does not know which ones are shared, so its owner must do
-  // this.
+  // Records that a shared directory has been moved or removed. The caller must do this while the tree is
+  // incomplete, because the tree then does not know which directories are shared.
   void NoteMoved(InodeId dir) { moved_.push_back(dir); }
 
  private:

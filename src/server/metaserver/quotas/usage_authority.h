@@ -41,8 +41,8 @@ class UsageAuthority {
   bool PeersMayHaveQuotas() const;
   // Records whether another copyset knows of a quota.
   void NoteQuotasOf(uint64_t copyset, bool any);
-  // The copyset does not count its usage, as a new leader of a fork. It will be asked to once this one
-  // counts.
+  // Records that `copyset` has deferred counting its usage, as every new leader of a fork does. Once this
+  // copyset counts its own usage, it asks that copyset to count too.
   void NoteCountDeferredBy(uint64_t copyset) { subscribers_[copyset].count_deferred = true; }
   bool InRound(InodeId subject) const { return rounds_.contains(subject); }
   bool recalling() const { return recalling_; }  // See UsageSubscriber::recalling.
