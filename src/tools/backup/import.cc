@@ -354,6 +354,15 @@ Result<OpenedBackup> OpenBackup(Disk& disk, const OpenBackupOptions& options) {
   }
   if (s.code() != Code::kCorrupt && s.code() != Code::kNotFound && s.code() != Code::kUnsupportedVersion)
     return Fail(s);
+  const auto has_other_key = [&](const fs::ListedBackup& listed) {
+    return listed.manifest && listed.manifest->recovery_key_id() != 0 &&
+           listed.manifest->recovery_key_id() != net::RecoveryKeyId(options.recovery_key);
+  };
+  if (options.finds_alternative && std::ranges::all_of(all, has_other_key))
+    return Fail(Code::kAccessDenied,
+                fmt::format("all backups in {} were created with another recovery key; check that the given "
+                            "key belongs to this file system",
+                            source));
   std::string message = fmt::format("backup {} cannot be restored: {}", chosen->id, s.message());
   if (options.finds_alternative) {
     const auto intact = std::find_if(std::next(chosen), newest_first.end(), [&](const auto& listed) {

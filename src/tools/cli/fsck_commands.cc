@@ -404,8 +404,7 @@ void AddTakeoverCommand(Command& parent) {
   command.SetDescription(
       "Only one copy of a file system's metadata may write to the data store or delete from it. After this "
       "command, that is FS, and all other copies can only read. A mount of such a copy notices that within "
-      "30 "
-      "seconds of its next change. Do not use it in a restore drill: a copy can be read without it.");
+      "30 seconds of its next change. Do not use it in a restore drill: a copy can be read without it.");
   command.AddFlag("--force", &args->force,
                   "Take over even if the store has a backup that may be newer than this copy.");
   AddJsonFlag(command, &args->json);

@@ -80,7 +80,12 @@ void ReportOwnership(ImportArgs& args, const std::string& source) {
 
 // A backup has no credentials.
 void ReportReplica(ImportArgs& args, const proto::BackupSettings& settings, const std::string& name) {
-  if (!settings.has_replica()) return;
+  if (!settings.has_replica()) {
+    if (args.takeover)
+      args.Report(Json::object(),
+                  fmt::format("it has no replica; to add one, run: curvefs replica add {} URL", name));
+    return;
+  }
   const std::string url = fs::ReplicaUrl(settings.replica());
   args.Report({{"replica", url}}, fmt::format("its replica is {0}; if that has its own credentials, set them "
                                               "and run: curvefs replica add {1} {0}",

@@ -156,11 +156,9 @@ Result<Access::Right> Access::Check(const Request& request, Timestamp now) const
   }
   if (fs == table->end()) return Right();
   if (request.token.empty()) {
-    return Fail(
-        Code::kNotPermitted,
-        fmt::format("file system {} needs a token; create one with 'curvefs fs token create' and pass it "
-                    "with --token-file or CURVEFS_TOKEN, or use an invitation",
-                    request.fs));
+    return Fail(Code::kNotPermitted,
+                "the file system needs a token; create one with 'curvefs fs token create' and pass it with "
+                "--token-file or CURVEFS_TOKEN, or use an invitation");
   }
   const auto right = fs->second.find(net::TokenHash(request.token));
   if (right == fs->second.end()) {
