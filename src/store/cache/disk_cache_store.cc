@@ -100,7 +100,7 @@ void DiskCacheStore::Adopt(uint16_t disk, const CacheDisk::ScanResult& found) {
     entry.digest = w.digest;
     ++pending_;
     pending_bytes_ += entry.bytes;
-    uploads_.push_back(w.object.name);
+    if (!options_.read_only) uploads_.push_back(w.object.name);
   }
   stats_.foreign += found.foreign;
   if (found.torn > 0) {

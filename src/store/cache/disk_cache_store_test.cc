@@ -793,8 +793,10 @@ TEST_F(WritebackTest, ReadOnlyCacheServesPendingObjectsAndChangesNothing) {
   EXPECT_EQ(listed, 1);
   EXPECT_EQ(store_->Delete(Name(1)).code(), Code::kReadOnly);
   EXPECT_EQ(store_->Drain({}).code(), Code::kInterrupted);
+  SleepFor(std::chrono::milliseconds(50));  // Time for an upload that must not happen.
   store_.reset();
   EXPECT_EQ(disk_.Files(), before);
+  EXPECT_TRUE(IdsInStore().empty());
 }
 
 // ---- Model test
