@@ -2,6 +2,7 @@
 // what the sweeps leave of the snapshots of directories.
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <random>
 
 #include "client/assembly/support_test.h"
@@ -345,7 +346,7 @@ TEST_F(SweepTest, SnapshotsStayIntactInTheFileSystemAndInItsBackups) {
     if (random_() % 5 == 0) ASSERT_TRUE(service().Delete(&client::IsVisible).ok());
     // An interrupted sweep must leave a valid state too.
     if (random_() % 2 == 0) {
-      uint64_t checks = random_() % 2 == 0 ? UINT64_MAX : random_() % 600;
+      std::atomic<int64_t> checks = random_() % 2 == 0 ? INT64_MAX : static_cast<int64_t>(random_() % 600);
       const Status s =
           client::Sweep(service().client(), [&] { return checks-- > 0 ? Code::kOk : Code::kInterrupted; });
       ASSERT_TRUE(s.ok() || s == Code::kInterrupted) << s.ToString();

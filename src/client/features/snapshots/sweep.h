@@ -20,7 +20,7 @@ Status UpdateDirectoryCatalogs(SnapshotClient& client,
 
 // Blocks, and needs a token for the whole file system. Its time and memory depend on the number of versions.
 // It may be interrupted at any time, and several processes may run it at once. It stops with any error of
-// `check_cancelled`.
+// `check_cancelled`, which must be thread-safe.
 Status Sweep(SnapshotClient& client, const std::function<Status()>& check_cancelled);
 
 }  // namespace curvefs::client
