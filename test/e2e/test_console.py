@@ -218,7 +218,12 @@ def test_forks_are_shown_with_their_family(box, cluster, cluster_fs):
         box.curvefs("fork", source, name, "--ttl", "1h")
     fs.curvefs("fork", "delete", names[2])
     address, token = console_of(cluster)
-    assert b"-gone" not in request(address, "GET", "/api/cluster", Authorization=f"Bearer {token}")[1]
+
+    def shows_only_remaining_forks():
+        state = request(address, "GET", "/api/cluster", Authorization=f"Bearer {token}")[1]
+        return b"-nested" in state and b"-gone" not in state
+
+    wait_until(shows_only_remaining_forks, "the console has replaced its cached sample")
 
     browser.driver.get(f"http://{address}/#token={token}")
     browser.wait_for("#figures", "and 3 forks")
