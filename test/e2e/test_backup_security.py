@@ -180,7 +180,7 @@ def test_mount_works_without_deleting_or_reading_backups(box, private_cluster, k
     write_in_synced_pieces(mount / "file", data := os.urandom(256 * KIB), 16 * KIB)
     box.curvefs("compact", mount / "file")
     newest = box.json("backup", "create", mount)["id"]
-    assert fs.info()["maintenance"]["freed_objects"] > 0
+    wait_until(lambda: fs.info()["maintenance"]["freed_objects"] > 0, "objects wait for their deletion", interval=0.5)
 
     fs.curvefs("fs", "keys", "set", fs.name, "--maintenance")
     wait_until(lambda: fs.info()["maintenance"]["freed_objects"] == 0, "the service deletes the freed objects", interval=0.5)

@@ -300,7 +300,7 @@ def test_restart_does_not_hide_what_a_fenced_holder_lost(box, cluster, cluster_f
 
 def test_frozen_idle_mount_need_not_be_fenced(fs):
     idle, other = fs.mount(), fs.mount()
-    directory = new_directory(idle)
+    directory, later = new_directory(idle), new_directory(idle)  # A further partition would need a further session.
     acquire_delegation(directory)
     write_files(directory, 10)
     wait_until_idle(idle)
@@ -309,7 +309,7 @@ def test_frozen_idle_mount_need_not_be_fenced(fs):
         assert_has_files(other / directory.name, 10)
         shutil.rmtree(other / directory.name)
     assert not directory.exists()
-    write_files(new_directory(idle), 1)
+    write_files(later, 1)
     fsync(idle)
     assert idle.counter("meta_sessions") == sessions
 

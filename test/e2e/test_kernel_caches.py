@@ -18,7 +18,7 @@ from harness import system
 from harness.cluster import MetaserverGroup
 from harness.filesystem import acquire_delegation, counter_at
 from harness.sandbox import join_all
-from harness.util import DEADLINE, MIB, fsync, has_data, long, opened, partition_of, raises_errno, wait_until, write_synced
+from harness.util import DEADLINE, MIB, fsync, full, has_data, long, opened, partition_of, raises_errno, wait_until, write_synced
 
 OLD, NEW = b"o" * 300_000, b"n" * 300_000
 PAGE = mmap.PAGESIZE
@@ -318,6 +318,7 @@ def test_sendfile_and_mappings_see_what_another_mount_has_closed(box, views):
                 os.ftruncate(writer, size)
 
 
+@pytest.mark.parametrize("layout", ["two-mounts", full("four-mounts")])
 def test_watched_file_stays_coherent_under_a_delegation(box, views):
     a, b = views[:2]
     (a / "f").write_bytes(b"00")
@@ -435,6 +436,7 @@ def test_sendfile_sees_a_close_that_raced_with_its_open(box, views, scale):
                 assert os.sendfile(out, fd, 0, 100) == 40, i
 
 
+@pytest.mark.parametrize("layout", ["two-mounts", full("sync-metadata")])
 def test_close_waits_for_a_truncation_that_discards_its_data(metaservers, views):
     a, b = views[:2]
     (b / "f").write_bytes(b"old")
