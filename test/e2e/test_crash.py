@@ -40,18 +40,24 @@ def crash_and_recover(fs, mount, workload, writer):
     return mount
 
 
-def test_synced_data_survives_crashes(box, create_fs, scale):
+def crash_repeatedly(box, create_fs, rounds, seconds, threads, options=()):
+    """Kills a mount `rounds` times, each time after at most `seconds` of writes."""
     # Each check reads everything that was written before, so a long run starts over every ten rounds.
-    for series in range(scale(1, 5)):
+    for first in range(0, rounds, 10):
         fs, writer = create_fs(), CrashWriter(box)
+        fs.mount_options += options
         mount = fs.mount()
-        for round_number in range(scale(3, 10)):
-            workload = writer.start(mount, threads=4, seed=10 * series + round_number + 1)
-            sleep_until_crash(scale(0.8, 2.6))
+        for round_number in range(first, min(first + 10, rounds)):
+            workload = writer.start(mount, threads=threads, seed=round_number + 1)
+            sleep_until_crash(seconds)
             mount = crash_and_recover(fs, mount, workload, writer)
         mount.umount()
         fs.fsck()
         shutil.rmtree(fs.dir)
+
+
+def test_synced_data_survives_crashes(box, create_fs, scale):
+    crash_repeatedly(box, create_fs, scale(3, 50), scale(0.8, 2.6), threads=4)
 
 
 @pytest.mark.long
@@ -70,16 +76,8 @@ def test_crash_while_unpacking_and_removing(box, create_fs, writer, scale):
 
 
 @pytest.mark.long
-def test_crash_during_frequent_checkpoints(create_fs, writer, scale):
-    fs = create_fs()
-    fs.mount_options += ["--checkpoint-journal", "1MiB"]
-    mount = fs.mount()
-    for round_number in range(scale(2, 50)):
-        workload = writer.start(mount, threads=6, seed=101 + round_number)
-        sleep_until_crash(scale(1.5, 3.1))
-        mount = crash_and_recover(fs, mount, workload, writer)
-    mount.umount()
-    fs.fsck()
+def test_crash_during_frequent_checkpoints(box, create_fs, scale):
+    crash_repeatedly(box, create_fs, scale(2, 50), scale(1.5, 3.1), threads=6, options=["--checkpoint-journal", "1MiB"])
 
 
 @pytest.mark.long
