@@ -15,7 +15,9 @@
 #   asan, tsan the unit tests, the simulator and some end-to-end tests under a sanitizer
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
-#   slow       the C++ and end-to-end tests of the tier "full", and the Python package with Zarr, Dask and other libraries
+#   slow       the C++ tests of the tier "full", and the Python package with Zarr, Dask and other libraries
+#   slow-e2e   the end-to-end tests of that tier, except for those of the next four groups
+#   hostile    millions of requests from a hostile tenant
 #   nemesis-long  the longer runs of the nemesis, except for the next one
 #   nemesis-hour  an hour of random faults in a cluster with all features
 #   checker-hour  an hour of the checker
@@ -33,8 +35,8 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
-all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow fuzz asan tsan
-            debug portable kernels nemesis-long nemesis-hour checker-hour)
+all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow slow-e2e hostile
+            fuzz asan tsan debug portable kernels nemesis-long nemesis-hour checker-hour)
 if [ "${1:-}" = --list ]; then echo "${all_groups[*]}"; exit; fi
 
 jobs=${JOBS:-$(nproc)}
@@ -179,10 +181,11 @@ run_group() {
     debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
       build "$default" all && run_ctest "$default" -L full
-      run_pytest -m "full and not nemesis and not checker" -n 0
       check "install the Python package" scripts/setup_python.sh full
       python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
       ;;
+    slow-e2e) run_pytest -m "full and not nemesis and not checker" -k "not hostile_tenant" -n 0 ;;
+    hostile) run_pytest -m full -k hostile_tenant -n 0 ;;
     nemesis-long) run_pytest -m "nemesis and full" -k "not one-hour" -n 0 ;;
     nemesis-hour) run_pytest -m "nemesis and full" -k one-hour -n 0 -rP ;;
     checker-hour)
