@@ -183,14 +183,19 @@ class Faults {
       const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
       static_cast<Mount&>(host).ResumePrograms();
       const Duration outage = os::Chance(0.5) ? time : scenario().store_timeout() + 8s;
-      // Calls of other mounts fail if the outage and the recovery delay a recall by 30 s.
-      if (outage > 20s) {
+      // A lost request waits for its timeout. The mount may therefore not notice a pause between outages.
+      auto& [began, ended] = store_outages_[&host];
+      if (!ended || os::Now() - *ended > std::min<Duration>(scenario().store_timeout(), 20s))
+        began = os::Now();
+      // Calls of other mounts fail if the outages and the recovery delay a recall by 30 s.
+      if (os::Now() + outage - began > 20s) {
         for (Mount* mount : system_.mounts)
-          mount->recalls_may_time_out_from = std::min(mount->recalls_may_time_out_from, os::Now() + 25s);
+          mount->recalls_may_time_out_from = std::min(mount->recalls_may_time_out_from, began + 25s);
       }
       os::Sleep(outage);
       LetOtherMountsWork();
       host.machine.cut_to.erase(cut);
+      ended = os::Now();
     });
     if (scenario().disk_cache()) {
       Add(
@@ -275,7 +280,13 @@ class Faults {
     });
   }
 
+  struct Outages {
+    os::Time began;
+    std::optional<os::Time> ended;
+  };
+
   System& system_;
+  std::map<const Host*, Outages> store_outages_;  // The last series of outages of each mount.
 };
 
 }  // namespace
