@@ -6,10 +6,15 @@
 set -euo pipefail
 . "$(dirname "$0")/demo_common.sh"
 
+# Before Linux 6.9, a request fails if the dying process still receives it. A subprocess would send one when it closes the file.
+kill_and_wait() {
+  kill -KILL "$1" && while kill -0 "$1" 2>/dev/null; do :; done
+}
+
 write_across_a_crash() {
   local pid
   pid=$(sed -n 's/^mount.pid = //p' "$one/.curvefs.config")
-  { echo before && sync "$one/log" && kill -KILL "$pid" && echo after; } >"$one/log" &&
+  { echo before && sync "$one/log" && kill_and_wait "$pid" && echo after; } >"$one/log" &&
     [ "$(cat "$one/log")" = $'before\nafter' ] && ! grep -qx "mount.pid = $pid" "$one/.curvefs.config"
 }
 

@@ -152,6 +152,14 @@ def scale(request):
     return lambda small, large: large if request.param == "full" else small
 
 
+@pytest.fixture(params=["this-kernel", "linux-6.1"])
+def old_kernel(request, box):
+    """Whether the kernel can neither resend requests nor invalidate all names."""
+    if request.param == "linux-6.1":
+        box.env.update(LD_PRELOAD=box.program("old_kernel.so"), E2E_KERNEL=os.environ.get("E2E_KERNEL", "6.1"))
+    return request.param == "linux-6.1" or system.kernel_version() < (6, 9)
+
+
 @pytest.fixture
 def seed(pytestconfig):
     value = pytestconfig.getoption("seed")

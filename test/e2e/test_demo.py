@@ -26,7 +26,7 @@ def run_demo(box):
     return run
 
 
-def test_standalone_demo_succeeds(box, run_demo):
+def test_standalone_demo_succeeds(box, run_demo, old_kernel):
     run_demo("demo.sh", box.program("curvefs"))
 
 

@@ -41,14 +41,6 @@ def restart(request):
     return lambda mount: getattr(mount, request.param)()
 
 
-@pytest.fixture(params=["this-kernel", "linux-6.1"])
-def old_kernel(request, box):
-    """Whether the kernel can neither resend requests nor invalidate all names."""
-    if request.param == "linux-6.1":
-        box.env.update(LD_PRELOAD=box.program("old_kernel.so"), E2E_KERNEL=os.environ.get("E2E_KERNEL", "6.1"))
-    return request.param == "linux-6.1" or system.kernel_version() < (6, 9)
-
-
 def assert_fails_with_eio(function, *args):
     assert outcome(function, *args) == "EIO"
 
