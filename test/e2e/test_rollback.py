@@ -64,6 +64,7 @@ def test_every_directory_shows_its_snapshots(box, fs):
 
 
 def test_real_entry_replaces_the_view(box, standalone):
+    system.require_kernel(5, 7)
     creations = [os.mkdir, os.mkfifo, lambda path: write_synced(path, b""), lambda path: os.symlink("/", path),
                  lambda path: os.link(mount / "file", path), lambda path: os.rename(mount / "file", path)]
     with standalone.mount() as mount:

@@ -37,6 +37,7 @@ constexpr std::pair<std::pair<int, int>, const char*> kKernelLimits[] = {
      "requests are limited to 128 KiB, so large transfers are slower and larger appends can interleave"},
     {{4, 20}, "copy_file_range copies the data instead of sharing it"},
     {{4, 20}, "the kernel does not cache directory listings"},
+    {{5, 7}, "an entry named .snapshots cannot be created in a directory that has snapshots"},
     {{5, 11}, "each write costs an additional request"},
     {{5, 11}, "a write does not clear the setgid bit of a file without group execute permission"},
     {{6, 1}, "O_TMPFILE is not supported"},
