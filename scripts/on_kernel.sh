@@ -43,7 +43,11 @@ chmod +x "$work/initrd/init"
 (cd "$work/initrd" && find . | cpio --quiet -o -H newc >../initrd.img)
 mkfs.ext4 -q "$work/disk" 16G >/dev/null
 
-qemu-system-x86_64 -machine accel=kvm:tcg -cpu Westmere,+rdrand -smp 2 -m 4G -nodefaults -display none -serial stdio -no-reboot \
+# The KVM of some virtual machines lacks basic CPU features, and the guest then hangs. With `enforce`, QEMU refuses to start.
+qemu=(qemu-system-x86_64 -cpu Westmere,+rdrand,enforce -nodefaults -display none) accelerator=tcg
+if echo quit | "${qemu[@]}" -accel kvm -S -monitor stdio >/dev/null 2>&1; then accelerator=kvm; fi
+
+"${qemu[@]}" -accel $accelerator -smp 2 -m 4G -serial stdio -no-reboot \
   -kernel "$kernel"/boot/vmlinuz-* -initrd "$work/initrd.img" -append "console=ttyS0 quiet panic=-1 mitigations=off" \
   -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" \
   -virtfs local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap </dev/null | tee "$work/console"
