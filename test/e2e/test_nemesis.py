@@ -193,6 +193,11 @@ def test_all_features_survive_random_faults_and_a_restore(box, network, seed, se
     key = box.write("recovery.key", fs.curvefs("fs", "recovery-key", "show", fs.name).stdout)
     kinds = [kind for kind in nemesis.faults if seconds or kind != "expire-session"]
     end, samples, survivors = time.monotonic() + seconds, [], {}
+
+    def is_released():
+        os.utime(root)  # Without a change, no new backups replace those that have the deleted files.
+        return bucket.stored_bytes() < (32 + 16 * len(samples)) * MIB  # Only gc deletes what a killed mount has uploaded.
+
     while True:
         snapshots = Snapshots(box, [client.path for client in nemesis.clients])
         inject_faults(nemesis, kinds, 4 if seconds else 1)
@@ -210,9 +215,7 @@ def test_all_features_survive_random_faults_and_a_restore(box, network, seed, se
         if len(samples) > 1 and time.monotonic() > end:
             break
         nemesis.remove_files()
-        # Only gc deletes what a killed mount has uploaded.
-        wait_until(lambda: bucket.stored_bytes() < (32 + 16 * len(samples)) * MIB,
-                   lambda: f"the trash and the backups release {bucket.stored_bytes() // MIB} MiB", 600, interval=2)
+        wait_until(is_released, lambda: f"the trash and the backups release {bucket.stored_bytes() // MIB} MiB", 600, interval=2)
         nemesis.start_load()
 
     expected = describe_tree(root)
