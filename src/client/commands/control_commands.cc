@@ -10,6 +10,7 @@
 #include "client/commands/trace.h"
 #include "client/commands/warmup.h"
 #include "client/features/cache_group/cache_group.h"
+#include "client/features/maintenance/maintainer.h"
 #include "client/meta/request_context.h"
 #include "client/meta/walk_tree.h"
 #include "common/base/cancellation.h"

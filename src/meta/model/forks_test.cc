@@ -3,6 +3,7 @@
 
 #include <random>
 
+#include "meta/model/delegation.h"
 #include "meta/model/ops_fixture_test.h"
 
 namespace curvefs::meta::ops_test {

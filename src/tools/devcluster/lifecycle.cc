@@ -18,6 +18,7 @@
 #include "common/config/exit_code.h"
 #include "common/config/log.h"
 #include "meta/proto/mds.pb.h"
+#include "meta/proto/topology.pb.h"
 #include "tools/server/supervisor.h"
 
 namespace curvefs::devcluster {
