@@ -16,6 +16,7 @@ import shutil
 import subprocess
 import sys
 import time
+import zlib
 
 REPORT = "docs/reference/release-check.md"
 RESULTS = [REPORT, "docs/performance.md", "docs/images/results.svg", "bench/team/results.json"]
@@ -40,11 +41,13 @@ def tested_commit():
     return output_of("git", "log", "-1", "--format=%H", *sources)
 
 
-def plan(commit):
+def plan():
     """Returns the shell command of each step, in order."""
+    # The seeds depend only on the version, so that a new commit cannot pass by avoiding a seed that has failed.
+    first_seed = zlib.crc32(output_of("scripts/version.sh").encode())
     steps = {group: f"scripts/test.sh {group}" for group in output_of("scripts/test.sh", "--list").split()}
     for number in range(1, SOAK_STEPS + 1):
-        seed = int(commit[:9], 16) + number * 10**6
+        seed = first_seed + number * 10**6
         steps[f"simulator-{number}"] = f"make soak SOAK='--brief --seconds {SOAK_SECONDS} --first-seed {seed}'"
     steps["benchmarks"] = "CURVEFS=$PWD/build/release-check/new/bin/curvefs bench/team/publish.py"
     steps["speed"] = ("scripts/build_previous.sh tarball && mkdir -p build/release-check/old && "
@@ -130,7 +133,7 @@ def main():
     os.environ["PRESET"] = "x86_64"  # The tests then use the tarball and the wheel.
     os.environ.pop("MAKEFLAGS", None)
     commit = tested_commit()
-    steps = plan(commit)
+    steps = plan()
     if unknown := set(chosen) - set(steps):
         raise Refusal(f"there is no step {', '.join(sorted(unknown))}; the steps are {', '.join(steps)}")
     report, tarball = Report(commit, steps), build_artifacts(commit)
