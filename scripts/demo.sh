@@ -6,7 +6,8 @@
 set -euo pipefail
 . "$(dirname "$0")/demo_common.sh"
 
-# Before Linux 6.9, a request fails if the dying process still receives it. A subprocess would send one when it closes the file.
+# Waits until the process has ended, because before Linux 6.9 a request fails if the dying process receives it.
+# The loop must not run `sleep`, which would inherit the open file and send a request when it exits.
 kill_and_wait() {
   kill -KILL "$1" && while kill -0 "$1" 2>/dev/null; do :; done
 }

@@ -1,4 +1,5 @@
 #include "common/base/format.h"
+#include "store/cloud/transport.h"
 #include "test/sim/system/data_store.h"
 #include "test/sim/system/grpc.h"
 #include "test/sim/system/system.h"
@@ -185,7 +186,8 @@ class Faults {
       const Duration outage = os::Chance(0.5) ? time : scenario().store_timeout() + 8s;
       // A lost request waits for its timeout. The mount may therefore not notice a pause between outages.
       auto& [began, ended] = store_outages_[&host];
-      if (!ended || os::Now() - *ended > std::min<Duration>(scenario().store_timeout(), 20s))
+      const Duration stall_timeout = store::cloud::TransportOptions().stall_timeout;
+      if (!ended || os::Now() - *ended > std::min<Duration>(scenario().store_timeout(), stall_timeout))
         began = os::Now();
       // Calls of other mounts fail if the outages and the recovery delay a recall by 30 s.
       if (os::Now() + outage - began > 20s) {
