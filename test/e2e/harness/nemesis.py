@@ -156,7 +156,7 @@ class Client:
         self._fenced_sessions, self._earlier_fences = self._count_fenced_sessions(), self._logged_fences()
 
     def _count_fenced_sessions(self):
-        return sum(log.read_bytes().count(b"fenced a session") for log in self._fs.cluster.dir.glob("log/metaserver*.log"))
+        return sum(log.read_bytes().count(b"fenced a session") for log in self._fs.cluster.dir.glob("log/host*.log"))
 
     def _logged_fences(self):
         return {line for line in self.mount.log().splitlines() if "metaserver session expired" in line}
