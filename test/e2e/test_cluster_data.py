@@ -1,10 +1,12 @@
 """File data in a cluster: compression, encryption, custom block sizes, and the write-back cache."""
 import json
 import os
+import time
 
 import pytest
 
-from harness import disks
+from harness import disks, system
+from harness.cluster import Cluster
 from harness.filesystem import acquire_delegation
 from harness.messages import expect_message
 from harness.s3 import WITHOUT_KEYS, FaultProxy
@@ -156,6 +158,23 @@ def test_pending_uploads_survive_a_crash_of_the_writer(box, cluster_fs):
     wait_until(lambda: not pending_caches(fs), "the MDS learns that the uploads have finished")
     wait_until(lambda: not [path for path in files_below(store) if path.name.endswith(f"_{deleted_inode}")],
                "the object of the deleted file is freed")
+
+
+@pytest.mark.full
+def test_registration_that_arrives_after_a_partition_is_removed(box, network):
+    fs = Cluster(box).up_small("--tls").create_fs(box)
+    writer = fs.mount("--allow-other", "--cache-dir", box / "cache", "--writeback", foreground=True,
+                      wrapper=system.with_network_uid(60001))
+    write_synced(writer / "first", os.urandom(MIB))
+    wait_until(lambda: not pending_caches(fs), "the MDS learns that the uploads have finished")
+    rule = f"pref 1 uidrange 60001-60001 ipproto tcp dport {fs.cluster.mds.rpartition(':')[2]} blackhole".split()
+    box.run("ip", "rule", "add", *rule)
+    write_synced(writer / "second", os.urandom(MIB))
+    expect_message(writer.log(), "failed to enable write-back")
+    time.sleep(4)
+    box.run("ip", "rule", "del", *rule)
+    time.sleep(8)  # The kernel retransmits the registration about 13 seconds after it was sent.
+    wait_until(lambda: not pending_caches(fs), "the mount removes the registration")
 
 
 def test_fsck_notices_uploads_that_begin_after_it(box, cluster, s3):

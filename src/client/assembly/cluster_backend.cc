@@ -379,6 +379,7 @@ class ClusterBackend final : public Backend {
   void ApplySettings(const proto::FsInfo& fs) {
     const MutexLock lock(mu_);
     if (!attached_) return;
+    registry_->Reconcile(fs);
     image_ = ImageOf(fs).value_or(image_);
     image_.set_wrapped_key(session_->codes().wrapped_key());  // Only the reply to the mount request has it.
     // In a fork of a directory, the limits are the quota of that directory.

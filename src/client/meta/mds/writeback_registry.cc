@@ -65,6 +65,10 @@ void WritebackRegistry::Stop() {
   if (loop_) loop_->Stop();
 }
 
+bool WritebackRegistry::IsOwn(const proto::WritebackCacheInfo& cache) const {
+  return std::ranges::any_of(known_, [&](const auto& own) { return own.second.id == cache.id(); });
+}
+
 // Registers all directories with their current rounds.
 Status WritebackRegistry::Record() {
   recorded_ = true;  // Even a failed call may have taken effect.
@@ -120,6 +124,14 @@ void WritebackRegistry::StartReporting(store::DiskCacheStore& cache) {
   loop_->Post([this, &cache] { ReportPeriodically(cache); });
 }
 
+void WritebackRegistry::Reconcile(const proto::FsInfo& fs) {
+  if (!loop_) return;
+  loop_->Post([this, caches = fs.writeback_cache()] {
+    const MutexLock lock(mu_);
+    for (const proto::WritebackCacheInfo& cache : caches) recorded_ |= IsOwn(cache);
+  });
+}
+
 void WritebackRegistry::ReportPeriodically(store::DiskCacheStore& cache) {
   ReportProgress(cache);
   loop_->After(options_.interval, [this, &cache] { ReportPeriodically(cache); });
@@ -160,8 +172,7 @@ Result<std::vector<proto::WritebackCacheInfo>> WritebackRegistry::FetchOtherCach
   std::vector<proto::WritebackCacheInfo> others;
   const MutexLock lock(mu_);
   for (const proto::WritebackCacheInfo& cache : got.fs().writeback_cache()) {
-    if (std::ranges::none_of(known_, [&](const auto& mine) { return mine.second.id == cache.id(); }))
-      others.push_back(cache);
+    if (!IsOwn(cache)) others.push_back(cache);
   }
   return others;
 }

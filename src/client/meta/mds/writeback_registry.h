@@ -53,6 +53,10 @@ class WritebackRegistry {
   // Reports the upload progress of `cache`, and deregisters the directories if it has no pending uploads. If
   // this fails at unmount, the next mount with these directories reports instead.
   void ReportProgress(store::DiskCacheStore& cache);
+  // Makes a later periodic report deregister the directories if `fs`, a recent reply of the MDS, lists one.
+  // A registration that has timed out can reach the MDS after the deregistration. Does not block. Must not be
+  // called concurrently with StartReporting(), and does nothing before it.
+  void Reconcile(const proto::FsInfo& fs);
   // Cancels calls in flight and stops all further calls to the MDS.
   void Stop();
 
@@ -73,6 +77,7 @@ class WritebackRegistry {
     std::string id;
     uint64_t round = 0;
   };
+  bool IsOwn(const proto::WritebackCacheInfo& cache) const CURVEFS_REQUIRES(mu_);
   Status Record() CURVEFS_REQUIRES(mu_);
   Status SendUpdate(bool done) CURVEFS_REQUIRES(mu_);
   void EndRound() CURVEFS_REQUIRES(mu_);

@@ -4,6 +4,7 @@
 
 #include "client/meta/mds/mds_fixture_test.h"
 #include "client/meta/mds/mds_session.h"
+#include "test/support/eventually.h"
 #include "test/support/fault_object_store.h"
 #include "test/support/memory_object_store.h"
 #include "test/support/sim_disk.h"
@@ -28,16 +29,20 @@ class WritebackRegistryTest : public testing::Test {
     other_ = Caches({});
     ASSERT_TRUE(disk_.MakeDir("/cache").ok());
   }
-  std::unique_ptr<WritebackRegistry> Caches(std::vector<std::string> dirs) {
+  proto::FsInfo FetchFs() {
     proto::GetFsInfoRequest get;
     get.set_fs_name("fs");
     auto fs = client_->Call<proto::GetFsInfoResponse>("MdsService/GetFsInfo", get);
     EXPECT_TRUE(fs);
-    auto caches = WritebackRegistry::Open(
-        disk_, fs->fs(),
-        {.mds = mds_.addresses(), .host = "here", .dirs = std::move(dirs), .session = [this] {
-           return session_->id();
-         }});
+    return fs->fs();
+  }
+  std::unique_ptr<WritebackRegistry> Caches(std::vector<std::string> dirs) {
+    auto caches = WritebackRegistry::Open(disk_, FetchFs(),
+                                          {.mds = mds_.addresses(),
+                                           .host = "here",
+                                           .dirs = std::move(dirs),
+                                           .session = [this] { return session_->id(); },
+                                           .interval = std::chrono::milliseconds(10)});
     EXPECT_TRUE(caches) << caches.error().ToString();
     return *std::move(caches);
   }
@@ -107,6 +112,24 @@ TEST_F(WritebackRegistryTest, RegistrationSurvivesCrash) {
   ASSERT_TRUE(store_->Drain({}).ok());
   mine_->ReportProgress(*store_);
   EXPECT_EQ(other_->DescribeOtherCaches(), "");
+}
+
+TEST_F(WritebackRegistryTest, DelayedRegistrationIsRemoved) {
+  Begin();
+  Put(1);
+  proto::SetWritebackCachesRequest delayed;
+  delayed.set_fs_id(session_->fs().fs_id());
+  delayed.set_session_id(session_->id());
+  *delayed.mutable_cache() = FetchFs().writeback_cache();
+  inner_->SetFaults({});
+  ASSERT_TRUE(store_->Drain({}).ok());
+  mine_->ReportProgress(*store_);
+  ASSERT_TRUE(client_->Call<proto::SetWritebackCachesResponse>("MdsService/SetWritebackCaches", delayed));
+  ASSERT_NE(other_->DescribeOtherCaches(), "");
+  mine_->StartReporting(*store_);
+  mine_->Reconcile(FetchFs());
+  EXPECT_TRUE(test::Eventually([&] { return other_->DescribeOtherCaches().empty(); }));
+  mine_->Stop();
 }
 
 TEST_F(WritebackRegistryTest, WritesThroughWhenRegistrationFails) {
