@@ -4,12 +4,16 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 )
 
-// A search ends undecided after this many steps. Unlike a timeout, this bounds memory on a machine of any speed.
+// A search ends undecided after this many steps, which bounds its memory on a machine of any speed.
 const maxSteps = 1_000_000
+
+// It also ends undecided after this time, because the cost of one step grows with the number of concurrent writes.
+var searchTimeout = 10 * time.Second
 
 // A Violation is a call whose result the semantics do not permit.
 type Violation struct {
@@ -135,9 +139,10 @@ func explain(model porcupine.Model, history steps, culprit *Call, reason string)
 
 // findCulprit returns the first call that no linearization gets past, or nil.
 func findCulprit(model porcupine.Model, history steps) (culprit *Call, decided bool) {
-	budget, step := maxSteps, model.Step
+	budget, step, deadline := maxSteps, model.Step, time.Now().Add(searchTimeout)
 	model.StepContext = func(_ context.Context, state, input, output any) (bool, any) {
-		if budget--; budget < 0 {
+		if budget--; budget < 0 || time.Now().After(deadline) {
+			budget = -1
 			return false, nil
 		}
 		return step(state, input, output)

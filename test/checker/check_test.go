@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -201,6 +202,25 @@ Time 0 is 0.103000 s on the monotonic clock.
 `
 	if got := check(t, h...).String(); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
+
+// A stall of the machine makes the writes of all workers overlap, and each of their orders is a state of its own.
+func TestSearchAmongManyConcurrentWritesEnds(t *testing.T) {
+	defer func(normal time.Duration) { searchTimeout = normal }(searchTimeout)
+	searchTimeout = 100 * time.Millisecond
+	var h History
+	for i := range 2 * workers {
+		start := int64(i / workers * 10)
+		h = append(h, at(start, start+9, i%workers, write("pwrite", 0, 1, byte(i+1))))
+	}
+	for w := range workers {
+		h = append(h, at(20, 29, w, closeFile))
+	}
+	h = append(h, at(30, 31, a0, read("read", Run{99, 1})))
+	k := checker{counts: map[string]int{}}
+	if k.check(h) == nil && k.counts["undecided searches"] == 0 {
+		t.Error("accepted a value that was never written")
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"hash/maphash"
 	"math"
 	"slices"
 	"strings"
@@ -58,8 +59,19 @@ func (s byteState) valueOn(mount int) int {
 	return value
 }
 
+// mayBecome returns false if no mount has the value, and no order of publishing can produce it.
+func (s byteState) mayBecome(value int) bool {
+	if value == s.shared || value == present || (value == 0 && s.shared == absent) {
+		return true
+	}
+	return value != 0 && value != absent && slices.ContainsFunc(s.buffered[:], func(changes string) bool {
+		return strings.IndexByte(changes, byte(value)) >= 0
+	})
+}
+
 // publishUntil returns the first states that satisfy `goal` as the mounts publish their changes, in every order.
 func (s byteState) publishUntil(goal func(byteState) bool) (found []any) {
+	queued := map[byteState]bool{}
 	for queue, i := []byteState{s}, 0; i < len(queue); i++ {
 		if goal(queue[i]) {
 			found = append(found, queue[i])
@@ -68,8 +80,8 @@ func (s byteState) publishUntil(goal func(byteState) bool) (found []any) {
 		for mount, changes := range queue[i].buffered {
 			if next := queue[i]; changes != "" {
 				next.shared, next.buffered[mount] = changed(next.shared, changes[1]), changes[2:]
-				if !slices.Contains(queue, next) {
-					queue = append(queue, next)
+				if !queued[next] {
+					queue, queued[next] = append(queue, next), true
 				}
 			}
 		}
@@ -82,6 +94,9 @@ func stepByte(state, input, _ any) []any {
 	mount := step.call.mount()
 	switch step.kind {
 	case observe:
+		if !s.mayBecome(step.value) {
+			return nil // This only saves trying every order.
+		}
 		return s.publishUntil(func(s byteState) bool { return satisfies(s.valueOn(mount), step.value) })
 	case buffer:
 		change := []byte{step.call.Value, step.call.Value}
@@ -124,6 +139,7 @@ func stepByte(state, input, _ any) []any {
 var byteModel = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{byteState{shared: absent}} },
 	Step: stepByte,
+	Hash: func(state any) uint64 { return maphash.Comparable(hashSeed, state.(byteState)) },
 }).ToModel()
 
 // A fileHistory is a history with what can be derived from it about each write.
