@@ -51,6 +51,8 @@ ProcessPlan PlanEtcd(const HostPlan& host) {
                   {"initial-cluster", host.etcd_members},
                   {"heartbeat-interval", std::to_string(election_ms / 10)},
                   {"election-timeout", std::to_string(election_ms)},
+                  // Otherwise a member of etcd 3.4 that returns from a partition forces an election.
+                  {"pre-vote", "true"},
                   {"auto-compaction-retention", "5m"},
                   {"logger", "zap"},
                   {"log-outputs", "stderr"}});

@@ -103,7 +103,7 @@ class Scenario : public testing::Test {
           "--data-dir=" + dir_ + "/etcd" + std::to_string(i), "--listen-client-urls=" + client,
           "--advertise-client-urls=" + client, "--listen-peer-urls=" + peer,
           "--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + cluster,
-          "--initial-cluster-token=" + dir_,
+          "--initial-cluster-token=" + dir_, std::string("--pre-vote"),
           "--heartbeat-interval=" + std::to_string(times_.election.count() / 10),
           "--election-timeout=" + std::to_string(times_.election.count())})
       args.push_back(arg);
