@@ -170,6 +170,10 @@ def measure_resources(nemesis, pids):
         usage[f"{name} descriptors"] = len(os.listdir(f"/proc/{pid}/fd"))
     for directory in nemesis.cluster.dir_of("metaserver1"), nemesis.cluster.dir_of("etcd1"), nemesis.box / "cache1":
         usage[f"{directory.name} disk"] = disk_usage(directory) // MIB
+    # The Raft log can take more than an hour to reach its limit (docs/servers.md), so its growth is not a leak.
+    log_mib = disk_usage(nemesis.cluster.dir_of("metaserver1") / "log") // MIB
+    assert 0 < log_mib <= 640
+    usage["metaserver disk"] -= log_mib
     return usage
 
 
