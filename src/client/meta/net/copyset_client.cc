@@ -73,13 +73,30 @@ CopysetClient::~CopysetClient() {
     MutexLock lock(lifetime_->mu);
     lifetime_->alive = false;
   }
+  if (session() != 0) CloseSession();
+  servers_.clear();  // Their events use the other members.
+}
+
+// Searches for the leader, because a new one grants no file locks until this session has ended. Unlike
+// Call(), it works after Stop(), and gives up at once if no server replies.
+void CopysetClient::CloseSession() {
   proto::CloseSessionRequest request;
   FillHeader(request.mutable_header());
   request.mutable_header()->set_session_id(session());
-  if (session() != 0)
-    (void)server(leader_).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
-                               request.SerializeAsString(), kCloseSessionTimeout);
-  servers_.clear();  // Their events use the other members.
+  const SteadyTime deadline = Clock::System().Steady() + kCloseSessionTimeout;
+  for (size_t at = leader_, misses = 0, rotation_size = 1; misses < rotation_size;) {
+    const Duration left = deadline - Clock::System().Steady();
+    if (left <= Duration()) return;
+    const auto reply = server(at).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
+                                       request.SerializeAsString(), left);
+    at = NextServer(at, &rotation_size);
+    misses = reply ? 0 : misses + 1;
+    if (!reply) continue;
+    const proto::ResponseHeader header = HeaderOf(*reply);
+    if (StatusOf(header).code() != Code::kNotLeader) return;
+    if (const size_t hinted = FindOrAddServer(header.leader().address()); hinted < servers()) at = hinted;
+    SleepFor(kShortPause);
+  }
 }
 
 void CopysetClient::Stop() {

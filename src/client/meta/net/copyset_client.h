@@ -265,6 +265,7 @@ class CopysetClient {
   bool WaitForLock(CallResult* result, meta::LockedBy* by, int round);
   Status ReopenSession(uint64_t ended, Duration timeout);
   Status KeepAlive(bool with_leases);
+  void CloseSession();
   void RunKeepAlive();
   SteadyTime NextKeepAlive() const CURVEFS_REQUIRES(mu_);
   void ScheduleKeepAlive() CURVEFS_REQUIRES(mu_) { keep_alive_.ScheduleAt(NextKeepAlive()); }

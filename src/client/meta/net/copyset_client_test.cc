@@ -102,6 +102,14 @@ TEST(CopysetClient, FollowsHintToUnknownServer) {
   EXPECT_EQ(leader.Requests().size(), 2u);
 }
 
+TEST(CopysetClient, ClosesSessionOnNewLeader) {
+  FakeServer former, leader;
+  auto client = OpenClient({former.address()});
+  former.RedirectCloses(leader);
+  client.reset();
+  EXPECT_EQ(leader.closed_sessions(), 1u);
+}
+
 TEST(CopysetClient, DoesNotRetryOperationError) {
   FakeServer server;
   auto client = OpenClient({server.address()});

@@ -90,6 +90,15 @@ class FakeServer {
     MutexLock lock(mu_);
     hangs_ = true;
   }
+  // Rejects CloseSession requests, and names `leader` as the leader.
+  void RedirectCloses(const FakeServer& leader) {
+    MutexLock lock(mu_);
+    successor_ = leader.address().ToString();
+  }
+  uint64_t closed_sessions() {
+    MutexLock lock(mu_);
+    return closed_sessions_;
+  }
   uint64_t sessions() {
     MutexLock lock(mu_);
     return sessions_;
@@ -116,8 +125,11 @@ class FakeServer {
       response.set_lease_ms(60'000);
       return reply(response.SerializeAsString());
     }
-    if (call == proto::MetaCall::kCloseSession)
+    if (call == proto::MetaCall::kCloseSession) {
+      if (!successor_.empty()) return reply(Failure(Code::kNotLeader, successor_));
+      ++closed_sessions_;
       return reply(proto::CloseSessionResponse().SerializeAsString());
+    }
     if (call == proto::MetaCall::kOpenInode) {
       proto::OpenInodeResponse response;
       for (const uint64_t inode : Note<proto::OpenInodeRequest>(call, request.bytes).inodes) {
@@ -176,6 +188,8 @@ class FakeServer {
   std::vector<RecordedCall> seen_ CURVEFS_GUARDED_BY(mu_);
   std::function<void()> hook_ CURVEFS_GUARDED_BY(mu_);
   uint64_t sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
+  uint64_t closed_sessions_ CURVEFS_GUARDED_BY(mu_) = 0;
+  std::string successor_ CURVEFS_GUARDED_BY(mu_);
   bool hangs_ CURVEFS_GUARDED_BY(mu_) = false;
   bool refuses_opens_ CURVEFS_GUARDED_BY(mu_) = false;
   bool loses_open_reply_ CURVEFS_GUARDED_BY(mu_) = false;
