@@ -53,9 +53,9 @@ class WritebackRegistry {
   // Reports the upload progress of `cache`, and deregisters the directories if it has no pending uploads. If
   // this fails at unmount, the next mount with these directories reports instead.
   void ReportProgress(store::DiskCacheStore& cache);
-  // Makes a later periodic report deregister the directories if `fs`, a recent reply of the MDS, lists one.
-  // A registration that has timed out can reach the MDS after the deregistration. Does not block. Must not be
-  // called concurrently with StartReporting(), and does nothing before it.
+  // Resumes the periodic reports if `fs`, a recent reply of the MDS, lists one of this mount's directories.
+  // This is needed because a registration that has timed out can reach the MDS after the deregistration.
+  // Does not block. Must not be called concurrently with StartReporting(), and does nothing before it.
   void Reconcile(const proto::FsInfo& fs);
   // Cancels calls in flight and stops all further calls to the MDS.
   void Stop();
