@@ -107,8 +107,9 @@ void ReadCache::RecordPartialRead(const ObjectRef& object, uint64_t cost_bytes) 
   }
 }
 
-// Releases the lock during the read.
-Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>& entry) {
+// Releases the lock during the read. A prefetch leaves `prefetching_bytes_` in the same critical section in
+// which it enters the cache, because an object that counted twice would be evicted by the next prefetch.
+Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>& entry, bool is_prefetch) {
   entry->state = State::kReading;
   const ObjectRef object = entry->object;
   mu_.Unlock();
@@ -116,6 +117,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::ReadNow(const std::shared_ptr<Entry>&
   const bool cancelled = !bytes && IsCancelled();
   std::vector<std::shared_ptr<Buffer>> evicted;  // Freed after the lock is released.
   mu_.Lock();
+  if (is_prefetch) prefetching_bytes_ -= object.size;
   const Key key{object.name.inode, object.name, object.part_at};
   auto it = entries_.find(key);
   const bool wanted = it != entries_.end() && it->second == entry;  // False after Forget.
@@ -150,7 +152,7 @@ Result<std::shared_ptr<Buffer>> ReadCache::Get(const ObjectRef& object) {
     lock.Unlock();
     return Fetch(object);
   }
-  if (entry->state == State::kQueued) return ReadNow(entry);
+  if (entry->state == State::kQueued) return ReadNow(entry, /*is_prefetch=*/false);
   if (entry->state == State::kReading) {
     while (entry->state != State::kReady) {
       if (!WaitUnlessCancelled(read_done_, mu_)) return Fail(CancelledError());
@@ -196,10 +198,9 @@ void ReadCache::PrefetchQueued() {
     evicted.clear();
     const SteadyTime began = Clock::System().Steady();
     // Best effort: a failed read is repeated, and reported, by the reader that needs it.
-    if (ReadNow(entry))
-      window_.RecordPrefetch(std::max(in_flight_before, prefetching_bytes_),
+    if (ReadNow(entry, /*is_prefetch=*/true))
+      window_.RecordPrefetch(std::max(in_flight_before, prefetching_bytes_ + size),
                              Clock::System().Steady() - began);
-    prefetching_bytes_ -= size;
   }
 }
 

@@ -93,7 +93,8 @@ class ReadCache {
 
   Result<std::shared_ptr<Buffer>> Fetch(ObjectRef object);
   void PrefetchQueued();
-  Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry) CURVEFS_REQUIRES(mu_);
+  Result<std::shared_ptr<Buffer>> ReadNow(const std::shared_ptr<Entry>& entry, bool is_prefetch)
+      CURVEFS_REQUIRES(mu_);
   void Admit(Map::iterator it, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
   void EvictTo(uint64_t limit, std::vector<std::shared_ptr<Buffer>>* evicted) CURVEFS_REQUIRES(mu_);
   void Touch(Entry& entry) CURVEFS_REQUIRES(mu_);
