@@ -19,6 +19,7 @@ namespace {
 
 constexpr Duration kRouteRetryDelay = std::chrono::milliseconds(200);
 constexpr Duration kOpenAttemptTimeout = std::chrono::seconds(2);  // For every session but the first.
+constexpr Duration kIdleCloseTimeout = std::chrono::seconds(15);   // Enough for several elections.
 constexpr Duration kMinRouteRefreshInterval = std::chrono::seconds(1);
 
 }  // namespace
@@ -209,11 +210,10 @@ void PartitionRouter::CloseIdleSessions() {
     Mutex& open_mu = open_mu_[copyset % open_mu_.size()];
     if (stopped_ || !open_mu.TryLock()) continue;
     const AdoptedLock open_lock(open_mu);
-    CopysetSessionPtr session;  // Its destructor closes it, after `mu_` has been released.
     RelockableMutexLock lock(mu_);
     if (!IsIdle(sessions_.at(copyset))) continue;
     LogDebug("closing an idle metaserver session", {{"copyset", copyset}});
-    session = std::move(sessions_.extract(copyset).mapped());
+    CopysetSessionPtr session = std::move(sessions_.extract(copyset).mapped());
     closed_.insert(copyset);
     session->client->Stop();
     session->client->leases().Watch({});  // The kernel's attributes from the other copysets stay valid.
@@ -221,6 +221,8 @@ void PartitionRouter::CloseIdleSessions() {
     session->meta->AddCounters(closed_counters_);
     lock.Unlock();
     remember_leader(*session->client);
+    session->meta.reset();
+    session->client->Close(kIdleCloseTimeout, stopped_);
   }
   closer_.Schedule();
 }

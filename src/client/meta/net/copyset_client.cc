@@ -66,36 +66,34 @@ CopysetClient::CopysetClient(CopysetClientOptions options, bool has_session)
 }
 
 CopysetClient::~CopysetClient() {
-  Stop();
-  keep_alive_.Stop();
-  replays_after_disconnect_ = false;
-  {
-    MutexLock lock(lifetime_->mu);
-    lifetime_->alive = false;
-  }
-  if (session() != 0) CloseSession();
+  Close(kCloseSessionTimeout, /*abandoned=*/false);
   servers_.clear();  // Their events use the other members.
 }
 
-// Searches for the leader, because a new one grants no file locks until this session has ended. Unlike
-// Call(), it works after Stop(), and gives up at once if no server replies.
-void CopysetClient::CloseSession() {
+// Unlike Call(), this search for the leader works after Stop(), and ends at once if no server replies.
+void CopysetClient::Close(Duration timeout, const std::atomic<bool>& abandoned) {
+  Stop();
+  keep_alive_.Stop();
+  replays_after_disconnect_ = false;
+  if (MutexLock lock(lifetime_->mu); !std::exchange(lifetime_->alive, false)) return;
+  if (session() == 0) return;
   proto::CloseSessionRequest request;
   FillHeader(request.mutable_header());
   request.mutable_header()->set_session_id(session());
-  const SteadyTime deadline = Clock::System().Steady() + kCloseSessionTimeout;
-  for (size_t at = leader_, misses = 0, rotation_size = 1; misses < rotation_size;) {
+  const SteadyTime deadline = Clock::System().Steady() + timeout;
+  for (size_t at = leader_, misses = 0, rotation_size = 1, round = 0; misses < rotation_size; ++round) {
     const Duration left = deadline - Clock::System().Steady();
-    if (left <= Duration()) return;
+    if (left <= Duration() || (round > 0 && abandoned)) return;
     const auto reply = server(at).Call(static_cast<uint16_t>(proto::MetaCall::kCloseSession),
-                                       request.SerializeAsString(), left);
+                                       request.SerializeAsString(), std::min(left, options_.attempt_limit));
     at = NextServer(at, &rotation_size);
     misses = reply ? 0 : misses + 1;
     if (!reply) continue;
     const proto::ResponseHeader header = HeaderOf(*reply);
-    if (StatusOf(header).code() != Code::kNotLeader) return;
+    const Code code = StatusOf(header).code();
+    if (code != Code::kNotLeader && code != Code::kUnavailable && code != Code::kTimedOut) return;
     if (const size_t hinted = FindOrAddServer(header.leader().address()); hinted < servers()) at = hinted;
-    SleepFor(kShortPause);
+    SleepFor(kShortPause * std::clamp<int>(static_cast<int>(round), 1, 20));
   }
 }
 

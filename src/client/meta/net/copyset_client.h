@@ -73,8 +73,12 @@ class CopysetClient {
   static Result<std::unique_ptr<CopysetClient>> WithoutSession(CopysetClientOptions options) {
     return Create(std::move(options), /*has_session=*/false);
   }
-  // Closes the session on a best-effort basis.
+  // Calls Close() with a timeout of half a second.
   ~CopysetClient();
+  // Stops the client and closes its session on a best-effort basis. A new leader grants no file locks until
+  // the session has ended, so this waits for an election, until `timeout` passes or `abandoned` is set. Only
+  // the first call has an effect. No other call may be in progress.
+  void Close(Duration timeout, const std::atomic<bool>& abandoned);
 
   // The call functions below fill in the request's header; the caller may preset only its partition. Besides
   // the errors of the operation itself, they return:
@@ -265,7 +269,6 @@ class CopysetClient {
   bool WaitForLock(CallResult* result, meta::LockedBy* by, int round);
   Status ReopenSession(uint64_t ended, Duration timeout);
   Status KeepAlive(bool with_leases);
-  void CloseSession();
   void RunKeepAlive();
   SteadyTime NextKeepAlive() const CURVEFS_REQUIRES(mu_);
   void ScheduleKeepAlive() CURVEFS_REQUIRES(mu_) { keep_alive_.ScheduleAt(NextKeepAlive()); }

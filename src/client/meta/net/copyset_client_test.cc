@@ -110,6 +110,14 @@ TEST(CopysetClient, ClosesSessionOnNewLeader) {
   EXPECT_EQ(leader.closed_sessions(), 1u);
 }
 
+TEST(CopysetClient, CloseOutlastsSilentFormerLeader) {
+  FakeServer former, leader;
+  const auto client = OpenClient({former.address(), leader.address()});
+  former.Hang();
+  client->Close(1min, /*abandoned=*/false);
+  EXPECT_GE(leader.closed_sessions(), 1u);
+}
+
 TEST(CopysetClient, DoesNotRetryOperationError) {
   FakeServer server;
   auto client = OpenClient({server.address()});
