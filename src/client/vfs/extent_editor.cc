@@ -194,7 +194,7 @@ Result<meta::Inode> ExtentEditor::Truncate(Node& node, meta::SetAttrOp request, 
   });
   if (!truncated.ok() && !stored.ok()) durability_.NoteFailureReported(node);
   RETURN_IF_ERROR(truncated);
-  node.WithPages([&](KernelPages& pages) { pages.NoteTruncated(size); });
+  node.WithPages([&](KernelPages& pages) { pages.NoteTruncated(size, reply->version); });
   node.version = reply->version;
   node.quota.admitted_end = 0;
   nodes_.CollectRefusal(node);

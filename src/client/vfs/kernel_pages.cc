@@ -72,7 +72,9 @@ void KernelPages::Close() {
 bool KernelPages::TakeResizeWarning(const StalePages& stale) {
   const bool has_reader = watched_ && (opens_ > 1 || unconfirmed_open_ == 0);
   const bool resized = stale.grows || stale.may_shrink || quiet_until_ != SteadyTime();
-  return has_reader && resized && stale.ranges.empty() && !std::exchange(warned_, true);
+  const bool is_own = stale.version <= truncated_version_ ||
+                      (truncations_ > 0 && stale.length == truncated_to_ && FollowsOwnChanges(stale.version));
+  return has_reader && resized && !is_own && stale.ranges.empty() && !std::exchange(warned_, true);
 }
 
 std::optional<StalePages> KernelPages::FindStalePages(const meta::Inode& inode) const {
@@ -139,7 +141,8 @@ void KernelPages::BeginTruncation(uint64_t length) {
   NoteOwnChange();
 }
 
-void KernelPages::NoteTruncated(uint64_t length) {
+void KernelPages::NoteTruncated(uint64_t length, uint64_t version) {
+  if (FollowsOwnChanges(version)) truncated_version_ = version;
   max_length_ = length;
   read_length_ = 0;
   tails_.SetLength(length);

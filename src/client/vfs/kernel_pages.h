@@ -120,7 +120,7 @@ class KernelPages {
   // Call around a truncation by this mount. The kernel sets its length some time after the reply, whatever
   // has happened meanwhile, and ignores short reads until then.
   void BeginTruncation(uint64_t length);
-  void NoteTruncated(uint64_t length);  // It has succeeded.
+  void NoteTruncated(uint64_t length, uint64_t version);  // It has succeeded, and created `version`.
   // Returns whether a reader may have missed a length that another mount had set, and should be warned.
   bool EndTruncation(SteadyTime now);
   // Returns whether the kernel may yet lower its length to less than `length` because of such a truncation.
@@ -175,6 +175,10 @@ class KernelPages {
   static constexpr uint64_t kUnknown = ~uint64_t{0};
 
   void Advance(uint64_t version);
+  // Returns whether only this mount's truncations lie between the version of the pages and `version`.
+  bool FollowsOwnChanges(uint64_t version) const {
+    return version_ != kUnknown && version == std::max(version_, truncated_version_) + 1;
+  }
 
   uint64_t version_;
   uint64_t max_length_;
@@ -209,6 +213,7 @@ class KernelPages {
   bool grew_elsewhere_ = false;  // The file has become longer than this mount had made it, while in use.
   uint32_t truncations_ = 0;     // Those in progress.
   uint64_t truncated_to_ = 0;
+  uint64_t truncated_version_ = 0;  // That of the last truncation for which FollowsOwnChanges was true.
   SteadyTime truncation_applied_at_{}, overshoots_until_{};
   // The last version that was shorter than `max_length_`, and when it was seen.
   uint64_t shrunk_version_ = 0;

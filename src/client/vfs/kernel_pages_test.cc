@@ -47,6 +47,24 @@ TEST_F(KernelPagesTest, OnlyARecentFillByAnotherThreadRacesWithAWrite) {
   EXPECT_FALSE(races(1, 2, 0, std::chrono::seconds(1)));
 }
 
+TEST_F(KernelPagesTest, WarnsOnlyOfTruncationsByOtherMounts) {
+  const auto warns = [&](const meta::Inode& now) {
+    return pages_.TakeResizeWarning(*pages_.FindStalePages(now));
+  };
+  pages_.NoteWatched();
+  pages_.BeginTruncation(10);
+  EXPECT_FALSE(warns(At(8, 10))) << "another thread has seen the result before the reply";
+  pages_.NoteTruncated(10, 8);
+  pages_.EndTruncation({});
+  pages_.ExpectLength(100);  // From attributes that were fetched before the truncation.
+  EXPECT_FALSE(warns(At(8, 10)));
+  pages_.BeginTruncation(5);
+  pages_.NoteTruncated(5, 10);
+  pages_.EndTruncation({});
+  pages_.ExpectLength(100);
+  EXPECT_TRUE(warns(At(10, 5))) << "another mount has created version 9";
+}
+
 TEST_F(KernelPagesTest, LengthMustNotGrowOverStalePages) {
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(7, 200)));
   EXPECT_FALSE(pages_.GrowsOverStalePages(At(8, 50)));
