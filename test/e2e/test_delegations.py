@@ -340,22 +340,18 @@ def test_deferred_data_survives_an_outage_of_the_store(box, fs):
         return (directory / "f").write_bytes(data)
 
     with disks.moved_away(store):
-        store.touch()  # a file in its place keeps the mount from recreating the directory
-        try:
-            wait_until(close_defers, "close defers the data", retry_on=OSError)
-            wait_until(lambda: mentions(holder.log(), "failed to store the data of closed"), "the mount logs the error")
-            reader = box.fork(has_data, other / directory.name / "f", data)
-            wait_until(lambda: holder.counter("delegation_recalls") > 0, "the reader waits for the holder")
-            assert has_data(directory / "f", data)
-            elsewhere = new_directory(holder)
-            create_empty_files(elsewhere, 10)
-            assert len(os.listdir(other / elsewhere.name)) == 10
-            with pytest.raises(OSError):  # close no longer defers, so that it can report the error
-                (elsewhere / "0").write_bytes(data)
-            (elsewhere / "0").unlink()
-            assert reader.running()
-        finally:
-            store.unlink()
+        wait_until(close_defers, "close defers the data", retry_on=OSError)
+        wait_until(lambda: mentions(holder.log(), "failed to store the data of closed"), "the mount logs the error")
+        reader = box.fork(has_data, other / directory.name / "f", data)
+        wait_until(lambda: holder.counter("delegation_recalls") > 0, "the reader waits for the holder")
+        assert has_data(directory / "f", data)
+        elsewhere = new_directory(holder)
+        create_empty_files(elsewhere, 10)
+        assert len(os.listdir(other / elsewhere.name)) == 10
+        with pytest.raises(OSError):  # close no longer defers, so that it can report the error
+            (elsewhere / "0").write_bytes(data)
+        (elsewhere / "0").unlink()
+        assert reader.running()
     assert reader.join()
     assert holder.counter("delegation_lost_operations") == 0
 

@@ -196,7 +196,7 @@ def test_rename_stores_the_dirty_pages_of_an_open_file(request, box, kind):
     os.rename(mount / "written.new", mount / "written")
     os.rename(mount / "mapped.new", mount / "mapped")
     os.rename(mount / "new-tree", mount / "tree")
-    assert ctypes.CDLL(None).renameat2(-100, bytes(mount / "exchanged"), -100, bytes(mount / "exchanged.new"), 2) == 0
+    system.exchange(mount / "exchanged", mount / "exchanged.new")
     with opened(mount / "later") as other:
         os.fsync(other)  # This makes the renames durable.
     mount.kill_processes()

@@ -131,20 +131,16 @@ def test_data_that_unlock_cannot_store_does_not_overwrite_the_next_holder(fs, gr
     first, second = fs.mount(), fs.mount()
     with opened(first / "f") as a, opened(second / "f") as b:
         with disks.moved_away(group.store):
-            group.store.touch()  # a file in its place keeps the mount from recreating the directory
-            try:
-                fcntl.lockf(a, fcntl.LOCK_EX)
-                os.write(a, b"a" * 300_000)
-                with pytest.raises(OSError):
-                    fcntl.lockf(a, fcntl.LOCK_UN)
-                fcntl.lockf(a, fcntl.LOCK_SH)
-                assert os.pread(a, 1, 0) == b""
+            fcntl.lockf(a, fcntl.LOCK_EX)
+            os.write(a, b"a" * 300_000)
+            with pytest.raises(OSError):
                 fcntl.lockf(a, fcntl.LOCK_UN)
-                fcntl.lockf(b, fcntl.LOCK_EX)
-                os.write(b, b"b")
-                os.fsync(b)
-            finally:
-                group.store.unlink()
+            fcntl.lockf(a, fcntl.LOCK_SH)
+            assert os.pread(a, 1, 0) == b""
+            fcntl.lockf(a, fcntl.LOCK_UN)
+            fcntl.lockf(b, fcntl.LOCK_EX)
+            os.write(b, b"b")
+            os.fsync(b)
         with pytest.raises(OSError):
             os.fsync(a)
         assert (second / "f").read_bytes() == b"b"

@@ -52,12 +52,18 @@ def read_only(box, directory):
 
 @contextlib.contextmanager
 def moved_away(path):
-    """Makes `path` disappear for the duration of the block."""
-    moved = path.rename(path.with_name(path.name + ".moved"))
+    """Makes `path` disappear for the duration of the block, in which it is at `path`.moved.
+
+    A dangling link takes its place, because a mount or a server that opens a data store creates missing directories.
+    """
+    moved = path.with_name(path.name + ".moved")
+    moved.symlink_to("missing")
+    system.exchange(path, moved)
     try:
         yield
     finally:
-        moved.rename(path)
+        system.exchange(path, moved)
+        moved.unlink()
 
 
 @contextlib.contextmanager

@@ -155,6 +155,12 @@ def detach(path):
     _libc.umount2(os.fsencode(path), _MNT_DETACH)
 
 
+def exchange(first, second):
+    """Swaps two names atomically."""
+    at_cwd, rename_exchange = -100, 2
+    assert _libc.renameat2(at_cwd, os.fsencode(first), at_cwd, os.fsencode(second), rename_exchange) == 0, ctypes.get_errno()
+
+
 def abort_connection(path):
     """Fails all requests to the FUSE mount at `path`, like `umount -f`, but leaves it mounted."""
     busy = os.open(path, os.O_PATH)
