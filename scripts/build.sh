@@ -11,6 +11,8 @@ cd "$(dirname "$0")/.."
 
 preset=$1
 shift
+# Two builds in one directory would damage it.
+mkdir -p build && exec 9>"build/$preset.lock" && flock 9
 case $preset in
   x86_64 | aarch64)
     scripts/toolchain/setup.sh "$preset"

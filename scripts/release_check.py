@@ -3,11 +3,14 @@
 
 The report is also the state of the run. If it names the current commit, the steps that have passed are skipped, so an
 interrupted run continues, even on another machine. A failed step is repeated, and the report retains the failure. A commit
-that changes only the results of the run does not count as a new one. The logs are in build/release-check.
+that changes only the results of the run does not count as a new one. Several runs with different steps can share
+the report. The logs are in build/release-check.
 """
 import argparse
 import collections
+import contextlib
 import datetime
+import fcntl
 import hashlib
 import os
 import pathlib
@@ -31,6 +34,15 @@ class Refusal(Exception):
 
 def output_of(*command):
     return subprocess.check_output(command, text=True).strip()
+
+
+@contextlib.contextmanager
+def exclusively():
+    """Excludes the other runs in this work tree for the duration of the block."""
+    os.makedirs("build", exist_ok=True)
+    with open("build/release-check.lock", "wb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 def tested_commit():
@@ -136,15 +148,18 @@ def main():
     steps = plan()
     if unknown := set(chosen) - set(steps):
         raise Refusal(f"there is no step {', '.join(sorted(unknown))}; the steps are {', '.join(steps)}")
-    report, tarball = Report(commit, steps), build_artifacts(commit)
-    report.save()
+    with exclusively():
+        report, tarball = Report(commit, steps), build_artifacts(commit)
+        report.save()
     for step in report.remaining():
         if chosen and step not in chosen:
             continue
         attempt, details = run_step(step, steps[step], tarball)
         if tested_commit() != commit:
             raise Refusal(f"the commit has changed during the step {step}, which therefore does not count")
-        report.add(attempt, details)
+        with exclusively():
+            report = Report(commit, steps)
+            report.add(attempt, details)
         print(f"{step} {attempt.outcome}: {attempt.summary}", flush=True)
     print(f"{report.verdict().replace('*', '')} The report is {REPORT}.")
     return 1 if set(report.remaining()) & set(chosen or steps) else 0

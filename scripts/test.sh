@@ -45,7 +45,8 @@ default=$(scripts/deps.sh --preset)
 quick=$(scripts/deps.sh --preset quick)
 PATH+=:$PWD/build/toolchain/tools/bin
 results=$(mktemp -d)
-trap 'jobs -p | xargs -r kill; rm -rf "$results"' EXIT
+unpacked=unpacked-$$
+trap 'jobs -p | xargs -r kill; rm -rf "$results" "build/$unpacked"' EXIT
 
 # The sanitizers write their reports to files, because a test may not notice that a daemon has failed.
 mkdir -m 1777 "$results/reports" && chmod a+x "$results"
@@ -86,15 +87,15 @@ run_ctest() {
     --output-junit "$out/ctest.xml" "$@"
 }
 
-# Makes build/unpacked a view of build/x86_64 in which the programs and the library come from the tarball.
+# Makes build/$unpacked a view of build/x86_64 in which the programs and the library come from the tarball.
 unpack_tarball() {
   local tarball
   tarball=build/dist/curvefs-$(scripts/version.sh)-linux-x86_64.tar.gz
   if [ ! -e "$tarball" ] || [ "$(find build/x86_64/{curvefs*,libcurvefs.so.0} -newer "$tarball")" ]; then
     scripts/package.sh x86_64 build/dist tarball || return
   fi
-  rm -rf build/unpacked && mkdir build/unpacked && ln -s "$PWD"/build/x86_64/* build/unpacked &&
-    tar -C build/unpacked --strip-components 2 --wildcards -xf "$tarball" '*/bin/curvefs*' '*/lib/libcurvefs.so*'
+  rm -rf "build/$unpacked" && mkdir "build/$unpacked" && ln -s "$PWD"/build/x86_64/* "build/$unpacked" &&
+    tar -C "build/$unpacked" --strip-components 2 --wildcards -xf "$tarball" '*/bin/curvefs*' '*/lib/libcurvefs.so*'
 }
 
 # [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
@@ -103,7 +104,7 @@ run_pytest() {
   build "$preset" curvefs-programs e2e-tools || return
   if [ "$preset" = x86_64 ]; then
     unpack_tarball || { echo "unpacking the tarball" >>"$results/failed" && return; }
-    preset=unpacked
+    preset=$unpacked
   fi
   out=$(mktemp -d "$results/pytest.XXXXXX")
   echo "== pytest $*"

@@ -14,6 +14,7 @@ STAND_INS = {
         echo $1 $PRESET >>../calls
         [ ! -e ../break-$1 ] || { echo FAILED: Suite.Case; echo 0 passed, 1 failed; exit 1; }
         [ ! -e ../commit-$1 ] || { date >source; git add source; git commit -qm meanwhile; }
+        [ ! -e ../overlap-$1 ] || scripts/release_check.py second
         echo 1 passed, 0 failed""",
     "scripts/build_previous.sh": "mkdir -p build/previous/build; cp -r build/dist build/previous/build",
     "bench/team/publish.py": "echo figures >docs/performance.md; echo published",
@@ -67,3 +68,10 @@ def test_results_of_two_commits_are_never_mixed(box, repository):
     assert check(box, repository, code=1, says="commit has changed") == ["first x86_64", "second x86_64"]
     assert "| second |" not in (repository / REPORT).read_text()
     check(box, repository, "third", code=1, says="no step third")
+
+
+def test_overlapping_runs_share_the_report(box, repository):
+    box.write("overlap-first", "")
+    assert check(box, repository, "first") == ["first x86_64", "second x86_64"]
+    report = (repository / REPORT).read_text()
+    assert "| first | passed |" in report and "| second | passed |" in report
