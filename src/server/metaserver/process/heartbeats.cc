@@ -118,13 +118,7 @@ Result<std::unique_ptr<Heartbeats>> Heartbeats::Start(MdsOptions options, MetaSe
     self->requested_ = true;
     self->changed_.NotifyAll();
   });
-  heartbeats->thread_ = std::thread([&heartbeats = *heartbeats, registered = registered.ok()] {
-    if (!registered) {
-      while (heartbeats.Register(kCallTimeout).code() == Code::kUnavailable) {
-      }
-    }
-    heartbeats.Run();
-  });
+  heartbeats->thread_ = std::thread(&Heartbeats::Run, heartbeats.get(), registered.ok());
   return heartbeats;
 }
 
@@ -156,11 +150,14 @@ Status Heartbeats::Register(Duration limit) {
   return {};
 }
 
-void Heartbeats::Run() {
+void Heartbeats::Run(bool registered) {
   Duration interval = kHeartbeatRetryDelay;
   std::string last_error;
   for (;;) {
-    Status s = SendHeartbeat(&interval);
+    // The MDS accepts heartbeats without a registration, but only that tells it the address.
+    Status s = registered ? Status() : Register(kCallTimeout);
+    registered = s.ok();
+    if (registered) s = SendHeartbeat(&interval);
     if (s.code() == Code::kInterrupted) return;
     // The metaserver was removed from the topology, or the MDS has lost its state.
     if (s.code() == Code::kNotFound) s = Register(kCallTimeout);

@@ -41,7 +41,7 @@ class Heartbeats {
 
  private:
   Heartbeats(MdsOptions options, MetaServer& server, std::string grpc_address);
-  void Run();
+  void Run(bool registered);
   Status Register(Duration limit);
   Status SendHeartbeat(Duration* interval);
   void StoreAccess(const proto::HeartbeatResponse& response, const proto::HeartbeatRequest& sent);
