@@ -252,6 +252,8 @@ Status Examine(Mount& mount, uint64_t inode) {
   const Result<fs::ControlFields> result = mount.Command(name, arguments);
   // Some of the commands need a directory, a disk cache or S3.
   if (!result && (result.error() == Code::kNotDirectory || result.error() == Code::kNotSupported)) return {};
+  // A new leader knows the locks only when the sessions of dead cache nodes and deleted forks have expired.
+  if (!result && result.error() == Code::kUnavailable && name == "locks") return {};
   if (!result) return result.error();
   if (fs::NumberIn(*result, "wrong") > 0) os::Abort("wrong usage: the counters differ from a recount");
   return mount.Call("metrics", [](fs::FileSystem& fs) { return fs.MetricsText(), Status(); });
