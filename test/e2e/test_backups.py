@@ -1,4 +1,5 @@
 """Continuous backups by the servers, replicas, drills, and the recovery from them."""
+import errno
 import hashlib
 import itertools
 import json
@@ -18,7 +19,7 @@ from harness.filesystem import Standalone, acquire_delegation
 from harness.s3 import FaultProxy, start_test_server
 from harness.sandbox import ANY_FAILURE
 from harness.util import (KIB, MIB, OPERATION_FAILED, create_empty_files, describe_tree, fill_tree, fsync, full, has_data,
-                          wait_until, write_synced)
+                          raises_errno, wait_until, write_synced)
 
 
 @pytest.fixture
@@ -377,6 +378,24 @@ def test_removing_the_replica_cancels_an_interrupted_move(box, cluster, s3):
 
 
 @pytest.mark.long
+def test_restored_copy_is_read_only_although_the_owner_has_never_changed_the_marker(box, cluster, s3):
+    original, copy, backups = create_s3_fs(box, cluster, s3, every="1h"), cluster.fs(box, "drill"), Backups(box, s3)
+    with original.mount() as mount:
+        write_synced(mount / "file", b"x" * MIB)
+        box.curvefs("backup", "create", mount)
+    marker = json.loads(backups.objects["curvefs.json"])
+    del marker["generation"]  # As in a store that was full whenever the owner tried to advance it.
+    backups.objects["curvefs.json"] = json.dumps(marker).encode()
+    copy.curvefs("restore", "--from", *backups.options, copy.name)
+    for fs in copy, backups.restore():
+        with fs.mount(says="curvefs takeover") as mount, raises_errno(errno.EROFS):
+            assert has_data(mount / "file", b"x" * MIB)
+            (mount / "file").unlink()
+    box.curvefs("takeover", copy.url)
+    with copy.mount() as mount:
+        write_synced(mount / "new", b"y" * MIB)
+
+
 def test_promote_of_a_read_only_copy_leaves_the_original_alone(box, cluster, s3):
     original, copy = create_s3_fs(box, cluster, s3), cluster.fs(box, "moved-copy")
     with original.mount() as mount:

@@ -96,7 +96,7 @@ Status StoreOwnership::Evaluate(const OwnerRecord& record, const MetadataGenerat
     cause = "another copy of its metadata has taken the store over";
   } else if (state.generation < record.generation) {
     cause = "a newer copy of its metadata has used the store";
-  } else if (2 * unlisted > state.directories) {
+  } else if (2 * unlisted > state.directories && !(options_.of_replica && record.generation == 0)) {
     cause = "its metadata was copied or restored from a backup";
   }
   const Verdict verdict = cause.empty() ? Verdict::kOwner : Verdict::kNotOwner;

@@ -5,6 +5,7 @@
 //   - The store's marker records a higher generation than the metadata (meta/model/store_generation.h).
 //     Another copy has then used the store or taken it over.
 //   - Most of the metadata directories are copies (common/base/directory_id.h) that the marker does not list.
+//     A copy may claim an unused replica, though. That is how it moves to a store of its own.
 //   - It is to be the replica, but the marker says that a copy of the metadata uses it as its data store.
 #pragma once
 

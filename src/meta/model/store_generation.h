@@ -17,6 +17,10 @@ namespace curvefs::meta {
 // advance concurrently do not stay equal.
 inline constexpr uint32_t kMaxGenerationStep = 4096;
 
+// The directory identity of restored metadata until a takeover. Its generation of 0 would not make it a copy
+// if the owner has never managed to advance that of the store.
+inline constexpr const char* kRestoredDirectoryId = "restored";
+
 // Returns the first generation of the epoch after that of both arguments. kInvalid: no epoch is left.
 Result<uint64_t> NextStoreEpoch(uint64_t metadata_generation, uint64_t store_generation);
 

@@ -20,6 +20,7 @@
 #include "meta/copyset/snapshot_calls.h"
 #include "meta/model/delegation.h"
 #include "meta/model/snapshots.h"
+#include "meta/model/store_generation.h"
 #include "meta/model/well_formed.h"
 #include "tools/fsck/offline.h"
 
@@ -251,6 +252,8 @@ Status ImportStandalone(Disk& disk, const std::string& path, const Original& ori
     if (!own_objects) description.url = url;
     description.engine = original.description.engine;
   }
+  if (!description.url.data.empty() && description.store_generation == 0)
+    description.directory_id = meta::kRestoredDirectoryId;
   description.state = fs::FsDescription::State::kLoading;
   if (const auto readable =
           fs::ParseDescription(fs::FormatDescription(description), "the description of the file system");

@@ -192,7 +192,10 @@ void GetStatus(const CopysetCall& call, HostedCopyset& hosted, const proto::GetC
     response.mutable_status()->set_fs_uuid(tenant->uuid);
   }
   const FsId family = SuperBlockOf(hosted, fs).base.family;
-  response.set_store_generation(SuperBlockOf(hosted, family ? family : fs).store_generation);
+  const meta::SuperBlock owner = SuperBlockOf(hosted, family ? family : fs);
+  response.set_store_generation(owner.store_generation);
+  if (owner.original_fs && owner.store_generation == 0 && response.copied_directory_id().empty())
+    response.set_copied_directory_id(meta::kRestoredDirectoryId);
   call.Respond(response);
 }
 
