@@ -402,7 +402,14 @@ def test_promote_of_a_read_only_copy_leaves_the_original_alone(box, cluster, s3)
         write_synced(mount / "file", b"x" * MIB)
         box.curvefs("backup", "create", mount)
     copy.curvefs("restore", "--from", "s3://bucket/fs", *s3.options, copy.name)
-    add_replica(copy, s3)
+    proxy = FaultProxy(box, s3.endpoint)
+    copy.curvefs("replica", "add", copy.name, "s3://bucket/replica", "--s3-endpoint", proxy.endpoint, "--s3-region", s3.region)
+    proxy.deny = "^PUT .*/objects/"
+    copy.curvefs("replica", "promote", copy.name, code=ANY_FAILURE, says="nothing has changed")
+    objects = Prefix(s3, "fs")  # With the lowest generation, any step of the copy would overtake the original.
+    objects["curvefs.json"] = json.dumps(json.loads(objects["curvefs.json"]) | {"generation": 1}).encode()
+    copy.mount(says="curvefs takeover").umount()
+    proxy.deny = None
     copy.curvefs("replica", "promote", copy.name)
     for fs in original, copy:
         with fs.mount() as mount:

@@ -193,9 +193,20 @@ Status ForgetFreedObjects(client::ClusterMeta& meta, client::SnapshotClient& sna
   }
 }
 
-// Sets `may_cancel` to false once the previous store may have become read-only.
+// Returns options with which the use of the replica does not advance the generation of the metadata.
+fs::BackupService::Options WithoutAdvancing(fs::BackupService::Options options) {
+  options.open_replica = [open = options.open_replica](const proto::BackupSettings& settings) {
+    Result<fs::OpenedObjects> replica = open(settings);
+    if (replica) replica->ownership = nullptr;
+    return replica;
+  };
+  return options;
+}
+
+// Sets `may_cancel` to false once the previous store may have become read-only. For a restored copy, sets
+// `to_take_over` to the new store.
 Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveOptions& options,
-                   bool* may_cancel) {
+                   bool* may_cancel, fs::OpenedObjects* to_take_over) {
   MaintainerOptions access{.name = fmt::format("{} {}", fs::HostName(), ::getpid()),
                            .store = {.s3_ca = options.s3_ca}};
   ASSIGN_OR_RETURN(access.token, net::NewToken());
@@ -216,11 +227,20 @@ Status PrepareMove(admin::Cluster& cluster, const proto::FsInfo& fs, const MoveO
     RETURN_IF_ERROR(UndoRecentCompaction(*meta, snapshots, fs.replica().id()));
   } else {
     ASSIGN_OR_RETURN(auto generation, OpenGeneration(cluster, fs, access.token));
-    ASSIGN_OR_RETURN(const fs::OpenedObjects old,
-                     fs::OpenDataStore(Disk::Posix(), fs, access.store,
-                                       /*read_only=*/false, std::move(generation)));
-    fs::BackupService backups(snapshots, *old.store, backup_options);
+    ASSIGN_OR_RETURN(const fs::OpenedObjects old, fs::OpenDataStore(Disk::Posix(), fs, access.store,
+                                                                    /*read_only=*/false, generation));
+    // A copy that advanced its generation before it has left the original's store could overtake the owner.
+    const bool is_restored = !old.writable.ok() && old.ownership->generation() == 0;
+    fs::BackupService backups(snapshots, *old.store,
+                              is_restored ? WithoutAdvancing(backup_options) : backup_options);
     RETURN_IF_ERROR(UpdateReplicaStore(backups, snapshots));
+    if (is_restored) {
+      ASSIGN_OR_RETURN(const auto settings, backup_options.read_settings());
+      ASSIGN_OR_RETURN(*to_take_over,
+                       fs::OpenDataStore(Disk::Posix(), fs::ReplicaAsFs(settings.stored),
+                                         fs::WithReplicaKeys({.s3_ca = options.s3_ca}, settings.stored),
+                                         /*read_only=*/false, generation));
+    }
     *may_cancel = false;
     // Otherwise the store belongs to another copy of the metadata, or an interrupted move has fenced it.
     if (old.writable.ok()) {
@@ -246,8 +266,16 @@ Status MoveToReplica(admin::Cluster& cluster, const std::string& fs_name, const 
     return {Code::kNotFound, fmt::format("'{}' has no replica; see 'curvefs help replica'", fs_name)};
   RETURN_IF_ERROR(admin::UpdateReplica(cluster, fs_name, Request::BEGIN_MOVE, fs.replica()));
   bool may_cancel = !fs.moving();
-  const Status s = PrepareMove(cluster, fs, options, &may_cancel);
-  if (s.ok()) return admin::UpdateReplica(cluster, fs_name, Request::FINISH_MOVE, fs.replica());
+  fs::OpenedObjects to_take_over;
+  const Status s = PrepareMove(cluster, fs, options, &may_cancel, &to_take_over);
+  if (s.ok()) {
+    RETURN_IF_ERROR(admin::UpdateReplica(cluster, fs_name, Request::FINISH_MOVE, fs.replica()));
+    const Status taken = to_take_over.ownership ? to_take_over.ownership->TakeOver() : Status();
+    if (taken.ok()) return {};
+    return {taken.code(),
+            fmt::format("{}; the data has moved, but is read-only until you run 'curvefs takeover {}'",
+                        taken.message(), fs_name)};
+  }
   if (may_cancel && admin::UpdateReplica(cluster, fs_name, Request::CANCEL_MOVE, fs.replica()).ok())
     return {s.code(), s.message() + "; nothing has changed"};
   return {

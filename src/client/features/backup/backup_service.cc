@@ -102,7 +102,7 @@ Result<std::shared_ptr<OpenedObjects>> BackupService::OpenReplica(const proto::B
   ASSIGN_OR_RETURN(OpenedObjects opened, options_.open_replica(settings));
   RETURN_IF_ERROR(opened.writable);
   // The replica's marker must have the owner's epoch, so that a takeover there starts a later one.
-  opened.ownership->Start(/*advance_now=*/true);
+  if (opened.ownership) opened.ownership->Start(/*advance_now=*/true);
   const auto replica = std::make_shared<OpenedObjects>(std::move(opened));
   std::shared_ptr<OpenedObjects> previous;  // Destroyed after the lock is released.
   const MutexLock lock(mu_);
