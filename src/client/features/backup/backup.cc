@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <ranges>
+#include <utility>
 
 #include "client/features/backup/backup_records.h"
 #include "common/base/hash.h"
@@ -136,16 +137,35 @@ std::set<uint64_t> SelectBackupsWithSnapshot(const BackupSite& site, const Snaps
   return needed;
 }
 
-// Leaves out the forged archives of those backups that have several, so that they cannot displace the real
-// ones.
-Status DropForgedAlternatives(const BackupSite& site, std::vector<Archive>* archives) {
+// Deletes an archive that has lost a part, and returns kCorrupt in that case. The expiry deletes the parts of
+// an archive that it takes for abandoned, and the manifest can still arrive afterward.
+Status DeleteIfIncomplete(store::ObjectStore& store, const Archive& archive,
+                          const proto::BackupManifest& manifest) {
+  if (std::cmp_greater(archive.objects.size(), manifest.part_digest_size())) return {};
+  // The listing may have missed a part that was being stored.
+  store::ObjectName part = archive.objects.front();
+  for (part.block = 1; std::cmp_less_equal(part.block, manifest.part_digest_size()); ++part.block) {
+    const Status found = StatusOnly(store.Size(part));
+    if (found == Code::kNotFound) {
+      RETURN_IF_ERROR(DeleteArchive(store, archive));
+      return Code::kCorrupt;
+    }
+    RETURN_IF_ERROR(found);
+  }
+  return {};
+}
+
+// Leaves out the forged and the incomplete archives of those backups that have several, so that they cannot
+// displace an intact one.
+Status DropUnusableAlternatives(const BackupSite& site, std::vector<Archive>* archives) {
   std::map<uint64_t, int> manifests;
   for (const Archive& archive : *archives) manifests[archive.id] += archive.has_manifest();
   Status failure;
   std::erase_if(*archives, [&](const Archive& archive) {
     if (!archive.has_manifest() || manifests[archive.id] < 2) return false;
     const auto manifest = ReadManifest(site.store, archive);
-    const Status s = manifest ? AuthenticateBackup(*manifest, site.keys) : manifest.error();
+    Status s = manifest ? AuthenticateBackup(*manifest, site.keys) : manifest.error();
+    if (s.ok()) s = DeleteIfIncomplete(site.store, archive, *manifest);
     if (!s.ok() && s.code() != Code::kCorrupt) failure = s;
     return !s.ok();
   });
@@ -158,7 +178,7 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
   if (complete.empty()) return {};
   const Snapshot& newest = *complete.back();
   ASSIGN_OR_RETURN(std::vector<Archive> archives, ListArchives(site.store));
-  RETURN_IF_ERROR(DropForgedAlternatives(site, &archives));
+  RETURN_IF_ERROR(DropUnusableAlternatives(site, &archives));
   if (FindChain(archives, newest.backup_id()).empty()) {
     return client::UpdateCatalog(site.client, [&](SnapshotCatalog& current) {
       const auto now = BackupsIn(current, site.replica_id());
@@ -167,8 +187,7 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
       return Status();
     });
   }
-  const std::set<uint64_t> with_snapshot = SelectBackupsWithSnapshot(site, catalog);
-  std::set<uint64_t> retained = with_snapshot;
+  std::set<uint64_t> retained = SelectBackupsWithSnapshot(site, catalog);
   // The catalog has neither the retained backups of a replica, nor those from before a restore.
   const bool restored = complete.front()->restored() && retained.contains(complete.front()->backup_id());
   const uint64_t first_own = complete.front()->first_own_backup_id();
@@ -184,7 +203,9 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
     std::ranges::copy(FindChain(archives, id), std::inserter(needed, needed.end()));
   // Deltas go before their bases, so an interruption leaves no backup that seems to be damaged.
   for (const Archive& archive : archives | std::views::reverse) {
-    const bool in_progress = !archive.has_manifest() && with_snapshot.contains(archive.id);
+    // A merge may be writing a second archive for as long as the backup has its snapshot.
+    const bool in_progress =
+        !archive.has_manifest() && std::ranges::count(complete, archive.id, &Snapshot::backup_id) > 0;
     if (archive.id <= newest.backup_id() && !needed.contains(&archive) && !in_progress)
       RETURN_IF_ERROR(DeleteArchive(site.store, archive));
   }

@@ -381,6 +381,29 @@ TEST_F(ReplicaTest, InterruptedExpiryLeavesNoDeltaWithoutItsBase) {
   EXPECT_GT(interruptions, 5u);
 }
 
+TEST_F(ReplicaTest, MergeThatIsOvertakenDamagesNoBackup) {
+  // The names of the archives are random, and decide which of two equal ones a restore selects.
+  for (int round = 0; round < 24; ++round) {
+    Write("file", std::to_string(round));
+    client_.now += 1min;
+    const uint64_t id = Create().value();
+    client_.now += 1h;
+    const int expiries = 1 + round % 2;  // The second one deletes the parts.
+    store_.on_manifest = [&](auto) -> Status {
+      Write("file", "later");
+      EXPECT_TRUE(Create());
+      client_.now += 1h;
+      for (int i = 0; i < expiries; ++i) RETURN_IF_ERROR(ExpireBackups(site_));
+      return Status();
+    };
+    ASSERT_TRUE(MergeBackups(site_, silent_).ok());
+    ASSERT_TRUE(expiries == 2 || RestoredRecords(store_, {}, id)) << round;
+    ASSERT_TRUE(MergeBackups(site_, silent_).ok() && ExpireBackups(site_).ok());
+    ASSERT_TRUE(RestoredRecords(store_, {}, id)) << round;
+    ASSERT_TRUE(client::PurgeSnapshots(client_).ok());
+  }
+}
+
 TEST_F(ReplicaTest, ContinuesWithoutCopyingAnObjectTwice) {
   for (int i = 0; i < 40; ++i) Write(std::to_string(i), "content");
   source_.SetFaults({.read_fails = 0.1});
