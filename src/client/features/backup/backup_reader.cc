@@ -573,7 +573,8 @@ Status BackupReader::FinishTransactions(const ChangeSink& sink) const {
   Status s;
   kv::WriteBatch::ForEachTrusted(
       batch.encoded(), [&](kv::RecordType type, std::string_view key, std::string_view value) {
-        if (s.ok() && meta::KindOfKey(key) != KeyKind::kIntent)
+        // A transaction can move space on a volume, but the restored file system has none.
+        if (s.ok() && meta::KindOfKey(key) != KeyKind::kIntent && meta::KindOfKey(key) != KeyKind::kSpace)
           s = sink(key, type == kv::RecordType::kSet ? std::optional(value) : std::nullopt);
       });
   return s;
