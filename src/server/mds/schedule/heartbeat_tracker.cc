@@ -258,11 +258,12 @@ ClusterView HeartbeatTracker::View(const State& state, SteadyTime now) const {
       for (Member& member : copyset->second.members) member.failed |= member.replica == replica.replica_id();
     }
   }
-  // A voter has also failed if its metaserver no longer has it, for example after a restore of its directory.
+  // A member has also failed if its metaserver no longer has it. Its directory may have been restored, or a
+  // learner may have been destroyed as an orphan while it was being added.
   for (auto& [id, copyset] : view.copysets) {
     for (Member& member : copyset.members) {
       const auto entry = heartbeats_.find(MetaserverOfReplica(member.replica));
-      member.failed |= !member.learner && entry != heartbeats_.end() &&
+      member.failed |= entry != heartbeats_.end() &&
                        entry->second.last >= leaders_.at(id).members_since + options_.unstable_after &&
                        std::ranges::find(copyset.present, member.replica) == copyset.present.end();
     }

@@ -277,6 +277,17 @@ TEST_F(HeartbeatTrackerTest, MarksMissingVoterAsFailed) {
   EXPECT_EQ(failed(), std::vector<uint64_t>{2});
 }
 
+TEST_F(HeartbeatTrackerTest, MarksMissingLearnerAsFailed) {
+  HeartbeatTracker tracker({}, now_);
+  auto leader = Beat(1);
+  Replica(&leader, 1, 6, {1, 2})->mutable_peer(1)->set_learner(true);
+  for (const bool overdue : {false, true}) {
+    for (const auto& beat : {leader, Beat(2)}) ASSERT_TRUE(tracker.RecordHeartbeat(state_, beat, now_).ok());
+    EXPECT_EQ(tracker.View(state_, now_).copysets.at(1).members.at(1).failed, overdue);
+    now_ += tracker.options().unstable_after;
+  }
+}
+
 TEST_F(HeartbeatTrackerTest, ReportsStuckVoterOnce) {
   HeartbeatTracker tracker({}, now_);
   auto leader = Beat(1), stuck = Beat(2), slow = Beat(3);
