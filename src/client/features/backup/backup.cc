@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "client/features/backup/backup_records.h"
+#include "client/features/backup/replica.h"
+#include "common/base/format.h"
 #include "common/base/hash.h"
 #include "common/net/recovery_key.h"
 #include "meta/model/delegation.h"
@@ -354,6 +356,12 @@ Result<proto::BackupManifest> CreateBackup(
     proto::BackupStatus& status = MutableStatusIn(current, site.replica_id());
     status.clear_error();
     if (base == nullptr) status.clear_needs_full();
+    // Later deltas lack these objects too, until a drill copies them. That also clears the error.
+    if (const uint64_t missing = site.copier != nullptr ? site.copier->missing_objects() : 0; missing > 0) {
+      status.set_drill_error(fmt::format("the data store lacked {} of its objects", missing));
+      status.set_drilled_ns(site.client.Now().ns);
+      status.set_drill_due_ns(0);
+    }
     return {};
   });
   // Another process may have continued and completed the same backup to a replica.

@@ -151,19 +151,16 @@ Result<proto::BackupManifest> BackupService::BackUp(
     return {};
   });
   if (s.ok() && missing == 0) return manifest;
+  if (s.ok()) return Fail(Code::kIo, fmt::format("the data store lacks {} of the backup's objects", missing));
   if (s.code() == Code::kInterrupted || s.code() == Code::kWouldBlock || s.code() == Code::kStale)
     return Fail(s);
-  const Status failure =
-      s.ok() ? Status(Code::kIo, fmt::format("the data store lacks {} of the backup's objects", missing)) : s;
   ASSIGN_OR_RETURN(const Settings settings, options_.read_settings());
   (void)client::UpdateCatalog(client_, [&](proto::SnapshotCatalog& catalog) {
-    proto::BackupStatus& status =
-        MutableStatusIn(catalog, target == kReplica ? settings.stored.replica().id() : 0);
-    // The drill copies the objects once they have arrived, and otherwise reports them.
-    s.ok() ? status.set_drill_due_ns(0) : status.set_error(DescribeBackupError(s));
+    MutableStatusIn(catalog, target == kReplica ? settings.stored.replica().id() : 0)
+        .set_error(DescribeBackupError(s));
     return Status();
   });
-  return Fail(failure);
+  return Fail(s);
 }
 
 Status BackupService::Expire(Target target) {
@@ -262,6 +259,9 @@ Status BackupService::RecordVerification(uint64_t replica_id, uint64_t backup_id
     }
     if (later_verified) return Status();
     proto::BackupStatus& status = MutableStatusIn(catalog, replica_id);
+    // A later backup may have requested a drill since this one began.
+    if (replica_id != 0 && status.drill_due_ns() == 0 && backup_id < backups.back()->backup_id())
+      return Status();
     // The pause doubles with each further failure.
     const Duration since_failure(status.drill_error().empty() ? 0 : now_ns - status.drilled_ns());
     const Duration pause = std::clamp<Duration>(2 * since_failure, std::chrono::seconds(5), kDrillRetry);

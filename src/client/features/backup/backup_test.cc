@@ -404,6 +404,18 @@ TEST_F(ReplicaTest, MergeThatIsOvertakenDamagesNoBackup) {
   }
 }
 
+TEST_F(ReplicaTest, ReportsMissingObjectsUntilADrillHasPassed) {
+  Write("file", "pending");
+  const auto without_uploads = store::MakeMemoryObjectStore();
+  ObjectCopier early(*without_uploads, store_, {.object_fs = FsId(1)});
+  site_.copier = &early;
+  BackUpAfter(1min);
+  site_.copier = &copier_;
+  Write("other", "uploaded");
+  EXPECT_EQ(MissingExtents(BackUpAfter(1min).id()), 1u);
+  EXPECT_EQ(StatusIn(Catalog(), 7).drill_error(), "the data store lacked 1 of its objects");
+}
+
 TEST_F(ReplicaTest, ContinuesWithoutCopyingAnObjectTwice) {
   for (int i = 0; i < 40; ++i) Write(std::to_string(i), "content");
   source_.SetFaults({.read_fails = 0.1});
