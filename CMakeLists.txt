@@ -1,10 +1,12 @@
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(curvefs VERSION 0.2.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
+include(scripts/require_gcc.cmake)
 
 set(CURVEFS_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread (clang only)")
 option(CURVEFS_TESTS "Build the tests and benchmarks" ON)
@@ -32,6 +34,8 @@ add_compile_definitions(CURVEFS_VERSION="${PROJECT_VERSION}" CURVEFS_INJECTED_BU
 # Protobuf would seed its maps with the CPU's cycle counter, which the simulator cannot control.
 add_compile_definitions(GOOGLE_PROTOBUF_NO_RDTSC)
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers -fno-omit-frame-pointer)
+# Debian's Abseil includes <ciso646>, which has a #warning.
+add_compile_options(-Wno-cpp)
 # Makes __FILE__ relative, so that ccache can share objects between clones.
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 # The programs and libcurvefs link the same static libraries. libcurvefs exports none of their symbols, so the compiler
@@ -40,13 +44,12 @@ add_compile_options(-fPIC -fno-semantic-interposition)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
   # Checks the annotations of src/common/base/thread_annotations.h. The beta checks cover the lock order.
   add_compile_options(-Wthread-safety -Wthread-safety-beta -Werror=thread-safety -Werror=thread-safety-beta)
-  add_compile_options(-Wno-deprecated-declarations)  # std::stable_sort of libstdc++ 12 calls a deprecated function.
 else()
   # Delays GCC's garbage collection until it uses this many KiB, which saves about 10% of the compile time.
   add_compile_options(--param=ggc-min-heapsize=1200000)
   # In a unity build, GCC mistakes the included .cc files for headers.
   add_compile_options(-Wno-subobject-linkage)
-  # GCC 12 reports false positives for the error of a std::expected that holds a value.
+  # GCC reports false positives for the error of a std::expected that holds a value.
   add_compile_options(-Wno-maybe-uninitialized)
 endif()
 if(CURVEFS_SANITIZE)
@@ -106,7 +109,7 @@ if(CURVEFS_SANITIZE)
   set(CURVEFS_TEST_TIMEOUT 7200)
 else()
   set(CURVEFS_LIGHT_OPTIMIZATION $<$<CONFIG:RelWithDebInfo>:-Og>)
-  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 14)
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
     # -O2 implies these options, and the precompiled header is valid only with them.
     set(implied_on_x86_64 -munroll-only-small-loops -mvzeroupper)
     set(implied_on_aarch64 -mearly-ra=all)

@@ -22,8 +22,8 @@ PREFIX ?= /usr/local
 JOBS ?= $(shell nproc)
 BUILD = build/$(PRESET)
 export JOBS CLIENT_ONLY
-# The toolchain provides CMake and etcd if the system does not.
-export PATH := $(PATH):$(CURDIR)/build/toolchain/tools/bin
+# The toolchain provides what the system lacks. See scripts/setup_tools.sh.
+export PATH := $(CURDIR)/build/toolchain/bin:$(PATH):$(CURDIR)/build/toolchain/tools/bin
 
 .PHONY: all build demo test test-full release-check soak install uninstall dist clean deps python-deps docs site format
 
@@ -33,7 +33,7 @@ deps:
 	@scripts/deps.sh build
 
 python-deps:
-	@CLIENT_ONLY=1 scripts/deps.sh build python
+	@CLIENT_ONLY=1 scripts/deps.sh build
 
 build: deps
 	@scripts/build.sh $(PRESET) curvefs-programs
@@ -84,11 +84,11 @@ docs: build
 	sed -Ei "s/^(version|appVersion): .*/\1: $$(scripts/version.sh)/" deploy/helm/*/Chart.yaml
 
 site:
-	@scripts/deps.sh python
+	@scripts/deps.sh site
 	@scripts/site/build.sh
 
 format:
-	find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs clang-format-19 -i
+	find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs clang-format-22 -i
 
 clean:
 	rm -rf build

@@ -1,10 +1,12 @@
 # The extension module of the Python package. Only `pip install .` builds it; see pyproject.toml.
 #
 # For `make test`, this directory is a project of its own, which takes curvefs and libcurvefs from the directory CURVEFS_BUILD.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 if(CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
   project(curvefs_python LANGUAGES CXX)
   set(CMAKE_CXX_STANDARD 23)
+  set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
+  include(../scripts/require_gcc.cmake)
   add_library(libcurvefs INTERFACE)
   target_include_directories(libcurvefs INTERFACE ../include)
   target_link_libraries(libcurvefs INTERFACE ${CURVEFS_BUILD}/libcurvefs.so)

@@ -18,24 +18,6 @@
 #include <string>
 #include <utility>
 
-#ifndef PyBUF_SIMPLE
-// The buffer protocol (PEP 3118) joined the stable ABI in Python 3.11, unchanged from 3.10.
-extern "C" {
-struct Py_buffer {
-  void* buf;
-  PyObject* obj;
-  Py_ssize_t len, itemsize;
-  int readonly, ndim;
-  char* format;
-  Py_ssize_t *shape, *strides, *suboffsets;
-  void* internal;
-};
-PyAPI_FUNC(int) PyObject_GetBuffer(PyObject* object, Py_buffer* view, int flags);
-PyAPI_FUNC(void) PyBuffer_Release(Py_buffer* view);
-}
-constexpr int PyBUF_SIMPLE = 0, PyBUF_WRITABLE = 1;
-#endif
-
 namespace nb = nanobind;
 
 namespace {

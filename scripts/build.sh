@@ -13,6 +13,7 @@ preset=$1
 shift
 # Two builds in one directory would damage it.
 mkdir -p build && exec 9>"build/$preset.lock" && flock 9
+PATH=$PWD/build/toolchain/bin:$PATH
 case $preset in
   x86_64 | aarch64)
     scripts/toolchain/setup.sh "$preset"

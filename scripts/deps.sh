@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs missing Debian packages. scripts/toolchain/pinned.py lists the dependencies of the portable build.
+# Installs missing Debian packages and other tools. scripts/toolchain/pinned.py lists the dependencies of the portable build.
 #
 #   scripts/deps.sh GROUP...
 #   scripts/deps.sh --preset [NAME]    prints $PRESET, or else the CMake preset that stands for NAME (default: release)
@@ -8,10 +8,10 @@
 #   build   to build the programs
 #   quick   for the quick build of `make demo` and `make test`, in addition to build
 #   demo    to run the demo's cluster
-#   python  to build the Python package, in addition to build
 #   test    to build and run the tests of `make test`
 #   long    for the long tests and the benchmarks, in addition to build and test
 #   lint    for the format check and the test of the lock analysis
+#   site    for `make site`
 #   asan    for the sanitizers and the fuzzers; tsan and asan-ci are the same
 #   dist    for `make dist`; portable is the same
 #   package for the tests of its results, in addition to build and test; kernels is the same
@@ -29,29 +29,27 @@ is_supported() {
 # Other distributions use the portable build, which brings its own compiler and libraries.
 if [ "${1:-}" = --preset ]; then echo "${PRESET:-$(is_supported && echo "${2:-release}" || uname -m)}"; exit; fi
 
-build=(g++ cmake ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
+bootstrap=(ca-certificates curl unzip python3-venv)
+build=("${bootstrap[@]}" g++ ninja-build ccache pkg-config libabsl-dev librocksdb-dev libxxhash-dev libisal-dev libcli11-dev libspdlog-dev
        libfmt-dev nlohmann-json3-dev libtomlplusplus-dev protobuf-compiler libprotobuf-dev
-       libcurl4-openssl-dev libssl-dev libpugixml-dev ca-certificates curl unzip liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
+       libcurl4-openssl-dev libssl-dev libpugixml-dev liblz4-dev libzstd-dev libasio-dev libgrpc++-dev mold
        libnbd-dev libblkid-dev prometheus-cpp-dev libboost-dev libjs-chart.js libjemalloc-dev libnghttp2-dev)
 run=(fuse3)
-python=(python3-dev python3-pip python3-venv)
-quick=(clang-19)
+quick=(clang-22)
 demo=(etcd-server)
-test=(libgtest-dev libcpp-httplib-dev python3-pytest python3-pytest-timeout python3-pytest-xdist attr acl rsync git
-      util-linux curl etcd-server iproute2 gcc make binutils e2fsprogs procps openssl groff-base python3-protobuf xz-utils)
-long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit prometheus chromium chromium-driver python3-selenium
+test=(libgtest-dev libcpp-httplib-dev attr acl rsync git
+      util-linux curl etcd-server iproute2 gcc make binutils e2fsprogs procps openssl groff-base xz-utils)
+long=(etcd-client sqlite3 fio dbench stress-ng postgresql nbdkit prometheus chromium chromium-driver
       fonts-liberation zsh fish)
-lint=(clang-19 clang-format-19)
-sanitizers=(clang-19 libclang-rt-19-dev llvm-19)
-bootstrap=(ca-certificates curl unzip python3-venv)
+lint=(clang-22 clang-format-22)
+sanitizers=(clang-22 libclang-rt-22-dev llvm-22)
 dist=("${bootstrap[@]}" debian-archive-keyring mmdebstrap umoci qemu-user-static)
 package=("${dist[@]}" qemu-system-x86 cpio socat)
-kubernetes=("${dist[@]}" python3-grpcio python3-yaml containerd runc containernetworking-plugins iptables socat)
-gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba samba-vfs-modules smbclient python3-samba rclone python3-boto3)
+kubernetes=("${dist[@]}" containerd runc containernetworking-plugins iptables socat)
+gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba samba-vfs-modules smbclient rclone)
 full=(ceph-mon ceph-osd ceph-common radosgw rclone s3fs)
 bench=("${bootstrap[@]}" ceph-mon ceph-osd ceph-mds ceph-fuse ceph-common moosefs-master moosefs-chunkserver moosefs-client
        etcd-server g++ git iproute2 e2fsprogs util-linux python3-pip)
-command -v npm >/dev/null || full+=(npm)
 is_supported || build=("${bootstrap[@]}") quick=() demo=()
 
 wanted=("${run[@]}")
@@ -60,9 +58,9 @@ for group in "$@"; do
     build) wanted+=("${build[@]}") ;;
     quick) wanted+=("${quick[@]}") ;;
     demo) wanted+=("${demo[@]}") ;;
-    python) wanted+=("${python[@]}") ;;
-    test) wanted+=("${test[@]}" "${python[@]}") ;;
+    test) wanted+=("${test[@]}") ;;
     long) wanted+=("${long[@]}") ;;
+    site) wanted+=("${bootstrap[@]}") ;;
     lint) wanted+=("${lint[@]}") ;;
     asan | tsan | asan-ci) wanted+=("${sanitizers[@]}") ;;
     dist | portable) wanted+=("${dist[@]}") ;;
@@ -71,26 +69,38 @@ for group in "$@"; do
     gateways) wanted+=("${gateways[@]}") ;;
     bench) wanted+=("${bench[@]}") ;;
     full) wanted+=("${full[@]}") ;;
-    *) echo "deps.sh: unknown group '$group'; use build, quick, demo, python, test, long, lint, asan, dist, package, kubernetes, gateways, bench or full" >&2; exit 2 ;;
+    *) echo "deps.sh: unknown group '$group'; use build, quick, demo, test, long, lint, site, asan, dist, package, kubernetes, gateways, bench or full" >&2; exit 2 ;;
   esac
 done
 
-# Installs what Debian does not have: a recent Go, Kubernetes, versitygw, the emulators of other clouds, JuiceFS and PyTorch.
+# Installs what Debian does not have: recent compilers and Python packages, Kubernetes, versitygw, the emulators of other
+# clouds, JuiceFS and PyTorch.
 setup_other_tools() {
+  local root tier=none
+  root=$(dirname "$0")/..
   case " $* " in
-    *" build "* | *" dist "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$(dirname "$0")/setup_go.sh" ;;
+    *" build "*) "$root/scripts/setup_tools.sh" cmake $(! is_supported || echo gcc) ;;
   esac
   case " $* " in
-    *" kubernetes "*) "$(dirname "$0")/setup_kubernetes.sh" ;;
+    *" full "* | *" kubernetes "* | *" gateways "*) tier=-full ;;
+    *" long "*) tier=-long ;;
+    *" test "*) tier= ;;
+  esac
+  [ "$tier" = none ] || "$root/scripts/setup_venv.sh" "$root/build/venv" -r "$root/test/e2e/requirements$tier.txt"
+  case " $* " in
+    *" build "* | *" dist "*) [ "${CLIENT_ONLY:-}" = 1 ] || "$root/scripts/setup_go.sh" ;;
   esac
   case " $* " in
-    *" gateways "*) "$(dirname "$0")/setup_go_tools.sh" test/gateways build/gateways ;;
+    *" kubernetes "*) "$root/scripts/setup_kubernetes.sh" ;;
   esac
   case " $* " in
-    *" full "*) "$(dirname "$0")/setup_clouds.sh" ;;
+    *" gateways "*) "$root/scripts/setup_go_tools.sh" test/gateways build/gateways ;;
   esac
   case " $* " in
-    *" bench "*) "$(dirname "$0")/../bench/team/setup.sh" ;;
+    *" full "*) "$root/scripts/setup_clouds.sh" ;;
+  esac
+  case " $* " in
+    *" bench "*) "$root/bench/team/setup.sh" ;;
   esac
 }
 

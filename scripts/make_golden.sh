@@ -8,4 +8,4 @@ root=$(realpath "$(dirname "$0")/..")
 build=$(realpath "${1:-$root/build/release}")
 cd "$root/test/e2e"
 # An empty environment prevents CURVEFS_* variables from changing the samples.
-exec env -i PATH="$PATH" LC_ALL=C.UTF-8 unshare --uts "${PYTHON:-/usr/bin/python3}" -B -m harness.golden "$build"
+exec env -i PATH="$PATH" LC_ALL=C.UTF-8 unshare --uts "$root/build/venv/bin/python" -B -m harness.golden "$build"

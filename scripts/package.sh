@@ -34,8 +34,8 @@ quietly() {
 
 make_stage() {
   scripts/toolchain/pinned.sh conda python "$toolchain/python"
-  grep -E '^(nanobind|scikit-build-core)==' test/e2e/python/requirements.txt |
-    quietly xargs "$python" -m pip install auditwheel==6.6.0 wheel==0.45.1
+  grep -E '^(nanobind|scikit-build-core)==' test/e2e/requirements.txt |
+    quietly xargs "$python" -m pip install auditwheel==6.8.2 wheel==0.48.0
   scripts/setup_go.sh deploy/csi
   [ "$arch" = "$(uname -m)" ] || export EMULATOR=qemu-$arch-static QEMU_LD_PREFIX=${tool/\/compiler\/bin//compiler}/sysroot
   quietly scripts/install.sh "build/$arch" "$stage" /usr /usr/lib/systemd/system

@@ -14,10 +14,10 @@ cd "$(dirname "$0")/.."
 
 # To upgrade, run `go mod download -json golang.org/toolchain@v0.0.1-goVERSION.linux-ARCH`, which verifies the archive
 # against the Go checksum database, and copy the sha256sum of the reported zip file.
-version=1.26.8
+version=1.27.5
 declare -A sha256=(
-  [amd64]=30c2b1bf7dcc88d3eb0a1364e47ddd9128edb3110a30e8a0ef61cd5856b31de7
-  [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
+  [amd64]=4759eb3a2fe575e774414e1d470f4ba6306dabcd41721064d788ef09836a1476
+  [arm64]=925e6c32e83fc4081e5728484cfb43feefb530e39d38ee355a9753dba7d0993e
 )
 module=${1:-src/server/raft/shim}
 destination=$PWD/build/go

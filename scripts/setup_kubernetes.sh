@@ -5,8 +5,7 @@ cd "$(dirname "$0")/.."
 
 dir=$PWD/build/kubernetes
 scripts/toolchain/pinned.sh conda kubernetes "$dir/conda"
-[ -x "$dir/venv/bin/pip" ] || "${PYTHON:-/usr/bin/python3}" -m venv "$dir/venv"
-"$dir/venv/bin/pip" install --quiet kubernetes-validate==1.37.0
+scripts/setup_venv.sh "$dir/venv" kubernetes-validate==1.37.0
 scripts/setup_go_tools.sh test/kubernetes "$dir/sidecars"
 unset GOROOT
 client=$(PATH=$PWD/build/go/bin:$PATH go -C test/kubernetes list -m -f '{{.Dir}}' github.com/kubernetes-csi/external-snapshotter/client/v8)

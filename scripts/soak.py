@@ -57,8 +57,8 @@ def rare_branches():
 
 def report_coverage(simulator, profiles):
     """Prints the lines that create or log an error and have not run, and the line coverage of each directory."""
-    subprocess.run(["llvm-profdata-19", "merge", "-o", profiles / "merged", *profiles.glob("*.profraw")], check=True)
-    records = subprocess.check_output(["llvm-cov-19", "export", "--format=lcov", "--skip-functions", "--skip-branches",
+    subprocess.run(["llvm-profdata-22", "merge", "-o", profiles / "merged", *profiles.glob("*.profraw")], check=True)
+    records = subprocess.check_output(["llvm-cov-22", "export", "--format=lcov", "--skip-functions", "--skip-branches",
                                        f"--instr-profile={profiles}/merged", simulator, SOURCES], text=True)
     lines, covered = collections.Counter(), collections.Counter()
     for path, record in re.findall(r"^SF:(.*?)$(.*?)^end_of_record", records, re.M | re.S):

@@ -40,10 +40,10 @@ all_groups=(lint site unit e2e python long nemesis checker soak upgrade package 
 if [ "${1:-}" = --list ]; then echo "${all_groups[*]}"; exit; fi
 
 jobs=${JOBS:-$(nproc)}
-python=${PYTHON:-/usr/bin/python3}
+python=$PWD/build/venv/bin/python
 default=$(scripts/deps.sh --preset)
 quick=$(scripts/deps.sh --preset quick)
-PATH+=:$PWD/build/toolchain/tools/bin
+PATH=$PWD/build/toolchain/bin:$PATH:$PWD/build/toolchain/tools/bin
 results=$(mktemp -d)
 unpacked=unpacked-$$
 trap 'jobs -p | xargs -r kill; rm -rf "$results" "build/$unpacked"' EXIT
@@ -98,7 +98,7 @@ unpack_tarball() {
     tar -C "build/$unpacked" --strip-components 2 --wildcards -xf "$tarball" '*/bin/curvefs*' '*/lib/libcurvefs.so*'
 }
 
-# [preset=PRESET] [python=INTERPRETER] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
+# [preset=PRESET] [tests=DIRECTORY] run_pytest PYTEST-ARGUMENT...
 run_pytest() {
   local out preset=${preset:-$default}
   build "$preset" curvefs-programs e2e-tools || return
@@ -113,7 +113,7 @@ run_pytest() {
 }
 
 check_format() {
-  find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-19 --dry-run --Werror
+  find src include python examples test bench -name '*.[ch]' -o -name '*.cc' | xargs -P "$jobs" -n 100 clang-format-22 --dry-run --Werror
 }
 
 # Prints and removes the reports of the sanitizers, and fails if there are any. Ignores the warning about swapcontext.
@@ -137,7 +137,7 @@ run_group() {
     e2e) preset=$quick run_pytest -m "$markers and not long" ;;
     python)
       check "install the Python package" env PRESET="$quick" scripts/setup_python.sh
-      preset=$quick python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers and not long"
+      preset=$quick tests=test/e2e/python run_pytest -m "$markers and not long"
       ;;
     long)
       build "$default" all || return
@@ -145,9 +145,9 @@ run_group() {
       # These tests mostly wait for real election timeouts. They can share the CPU with each other, but not with the rest.
       run_ctest "$default" -L real -LE full -j 3
       run_pytest -m "$markers and long"
-      check "install the optimized Python package" scripts/setup_python.sh long
+      check "install the optimized Python package" scripts/setup_python.sh
       check "type hints of the Python package" build/venv/bin/mypy python/curvefs
-      python=build/venv/bin/python tests=test/e2e/python run_pytest -m "$markers and long"
+      tests=test/e2e/python run_pytest -m "$markers and long"
       ;;
     nemesis) run_pytest -m "nemesis and not full" -n 0 ;;
     checker)
@@ -182,8 +182,8 @@ run_group() {
     debug) build debug all && run_ctest debug -LE "full|real" ;;
     slow)
       build "$default" all && run_ctest "$default" -L full
-      check "install the Python package" scripts/setup_python.sh full
-      python=build/venv/bin/python tests=test/e2e/python run_pytest -m full -n 0
+      check "install the Python package" scripts/setup_python.sh
+      tests=test/e2e/python run_pytest -m full -n 0
       ;;
     slow-e2e) run_pytest -m "full and not nemesis and not checker" -k "not hostile_tenant" -n 0 ;;
     hostile) run_pytest -m full -k hostile_tenant -n 0 ;;

@@ -2,7 +2,7 @@
 # Installs what publish.py needs and Debian does not have, in ~/.cache/curvefs-bench. `scripts/deps.sh bench` calls it.
 #
 #   juicefs   built from the Go module proxy, unless JUICEFS is set or the program is on PATH
-#   torch/    PyTorch for CPUs from conda-forge, unless TORCH_PYTHON names a Python that has torch, numpy and pillow
+#   torch/    a virtual environment with PyTorch, unless TORCH_PYTHON names a Python that has torch, numpy and pillow
 set -eu
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/curvefs-bench
@@ -22,8 +22,6 @@ if [ -z "${JUICEFS:-}" ] && ! command -v juicefs >/dev/null && [ ! -x "$cache/ju
 fi
 
 if [ -z "${TORCH_PYTHON:-}" ] && ! "$cache/torch/bin/python" -c 'import torch, PIL' 2>/dev/null; then
-  command -v micromamba >/dev/null ||
-    { echo "setup.sh: install micromamba, or set TORCH_PYTHON to a Python with torch, numpy and pillow" >&2; exit 1; }
   echo "installing PyTorch in $cache/torch"
-  micromamba create -q -y -p "$cache/torch" -c conda-forge python=3.12 'pytorch=2.13=cpu_generic*' numpy pillow
+  "$root/scripts/setup_venv.sh" "$cache/torch" torch==2.16.0 numpy==2.6.0 pillow==13.1.0
 fi

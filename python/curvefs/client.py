@@ -1,6 +1,4 @@
 """The client of one file system."""
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

@@ -1,6 +1,4 @@
 """The unbuffered file object."""
-from __future__ import annotations
-
 import errno
 import fcntl
 import io

@@ -1,6 +1,4 @@
 """The fsspec file system for URLs of the form ``curvefs://MDS_ADDRESSES/FS/PATH``."""
-from __future__ import annotations
-
 import contextlib
 import datetime
 import errno

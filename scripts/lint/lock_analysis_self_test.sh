@@ -4,7 +4,7 @@
 #   lock_analysis_self_test.sh ROOT
 set -eu
 root=$1
-clang=${CLANG:-clang++-19}
+clang=${CLANG:-clang++-22}
 options="-Werror=thread-safety -Werror=thread-safety-beta"
 work=$(mktemp -d "${TMPDIR:-/tmp}/curvefs-thread-safety.XXXXXX")
 trap 'rm -rf "$work"' EXIT

@@ -3,8 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-[ -x build/site-tools/bin/pip ] || "${PYTHON:-/usr/bin/python3}" -m venv build/site-tools
-build/site-tools/bin/pip install --quiet -r scripts/site/requirements.txt
+scripts/setup_venv.sh build/site-tools -r scripts/site/requirements.txt
 # The pages and the files that they link to retain their paths, so that a link works here and in the repository.
 rm -rf build/site-source && mkdir build/site-source
 cp -r --parents ./*.md LICENSE docs examples include deploy/{helm,monitoring,systemd} src/CMakeLists.txt src/*/README.md \

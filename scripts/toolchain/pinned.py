@@ -15,6 +15,7 @@ import hashlib
 import lzma
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import urllib.request
@@ -23,16 +24,15 @@ import rattler
 
 CONDA = {
     # The version of protoc must be that of Debian's libprotobuf.
-    "tools": ["cmake 3.31.*", "ninja", "make", "mold", "ccache", "nasm", "patch", "pkg-config", "libprotobuf 3.21.12.*",
+    "tools": ["cmake 4.4.*", "ninja", "make", "mold", "ccache", "nasm", "patch", "pkg-config", "libprotobuf 3.21.12.*",
               "libarchive", "etcd"],
     # The compiler must not be older than the one that built Debian's libraries.
-    "x86_64": ["gxx_impl_linux-64 14.*", "sysroot_linux-64 2.28.*"],
-    "aarch64": ["gxx_impl_linux-aarch64 14.*", "sysroot_linux-aarch64 2.28.*"],
+    "x86_64": ["gxx_impl_linux-64 16.*", "sysroot_linux-64 2.28.*"],
+    "aarch64": ["gxx_impl_linux-aarch64 >=15", "sysroot_linux-aarch64 2.28.*"],
     "kubernetes": ["kubernetes-helm 3.19.*", "kubernetes-server 1.34.*", "kubernetes-node 1.34.*",
                    "kubernetes-client 1.34.*", "coredns"],
-    # The oldest supported version builds the wheel, and the tests also install it on the latest.
-    "python": ["python 3.10.*", "pip"],
-    "latest-python": ["python 3.14.* *_cp314"],
+    "python": ["python 3.15.* *_cp315", "pip"],
+    "node": ["nodejs 26.*"],
     "actionlint": ["actionlint"],
 }
 SUITE = "trixie"
@@ -94,6 +94,11 @@ async def conda(environment, directory):
         return
     records = await solve([f"{pin.name} =={pin.version} {pin.location}[sha256={pin.sha256}]" for pin in wanted])
     await rattler.install(records, os.path.abspath(directory), show_progress=False)
+    # conda's compiler would add its own directory to the run path of every program. The file is a hard link into a cache.
+    for specs in pathlib.Path(directory).glob("lib/gcc/*/*/specs"):
+        text = re.sub(r"%\{!static:-rpath [^}]*\}", "", specs.read_text())
+        specs.unlink()
+        specs.write_text(text)
 
 
 async def debian(architecture, directory):

@@ -31,7 +31,7 @@ with_cmake() {
   cmake -S . -B out -G Ninja --toolchain "$here/toolchain.cmake" "-DCURVEFS_ARCH=$arch" --install-prefix "$prefix" \
     -DCMAKE_INSTALL_LIBDIR=lib -DCMAKE_BUILD_TYPE=Release -DCMAKE_{C,CXX}_COMPILER_LAUNCHER=ccache \
     "-DCMAKE_"{C,CXX}"_FLAGS_RELEASE=-O2 -DNDEBUG -ffile-prefix-map=$top/$arch/=" -DCMAKE_CXX_STANDARD=17 \
-    -DBUILD_SHARED_LIBS=OFF -DBUILD_TESTING=OFF "$@" && ninja -C out -j "$jobs" install
+    -DCMAKE_POLICY_VERSION_MINIMUM=3.5 -DBUILD_SHARED_LIBS=OFF -DBUILD_TESTING=OFF "$@" && ninja -C out -j "$jobs" install
 }
 
 # archive NAME ARGUMENT...: compiles C files into libNAME.a.
@@ -44,8 +44,6 @@ rm -rf "$work" "$prefix"
 "$here/pinned.sh" conda tools "$top/tools"
 "$here/pinned.sh" conda "$arch" "$top/$arch/compiler"
 "$here/pinned.sh" debian "$arch" "$work"
-# conda's compiler would add its own directory to the run path of every program.
-find "$top/$arch/compiler/lib/gcc" -name specs -exec sed -i 's/%{!static:-rpath [^}]*}//g' {} +
 
 usr=$work/binary/usr
 mkdir -p "$prefix"/{lib,licenses,share}

@@ -1,8 +1,8 @@
 module curvefs/test/checker
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	golang.org/x/sys v0.46.0
+	golang.org/x/sys v0.51.0
 )

@@ -1,7 +1,7 @@
 // This module only pins the emulator of Google Cloud Storage that scripts/setup_go_tools.sh builds.
 module curvefs/test/clouds
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/fsouza/fake-gcs-server
 

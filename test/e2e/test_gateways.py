@@ -383,13 +383,10 @@ class TestSmb:
 
     @pytest.fixture
     def client(self, server):
-        from samba.credentials import Credentials
-        from samba.samba3 import libsmb_samba_internal, param
-        settings, credentials = param.get_context(), Credentials()
-        settings.load("/etc/samba/smb.conf")
-        credentials.guess(settings)
-        credentials.parse_string(f"{USER}%{PASSWORD}")
-        return libsmb_samba_internal.Conn(ADDRESS, "shared", settings, credentials)
+        import smbclient.path
+        smbclient.register_session(ADDRESS, USER, PASSWORD, auth_protocol="ntlm")
+        yield smbclient
+        smbclient.reset_connection_cache()
 
     def test_client_example(self, gateway, server, name):
         assert name in gateway.box.shell(recipe("SMB")[2]).stdout
@@ -415,22 +412,28 @@ class TestSmb:
         smbclient("allinfo p2/c", says=r"attributes: \w*H")
 
     def test_client_sees_changes_at_once(self, client, name, here, there):
-        def listdir(path):
-            return sorted(entry["name"] for entry in client.list(rf"{name}\{path}"))
+        top = rf"\\{ADDRESS}\shared\{name}"
 
-        assert listdir("p0") == []
+        def open_file(path):
+            return client.open_file(rf"{top}\{path}", "rb", buffering=0, share_access="rwd")
+
+        def read(path):
+            with open_file(path) as file:
+                return file.readall()
+
+        assert client.listdir(rf"{top}\p0") == []
         (here / "p0/a").touch()
-        file = client.create(rf"{name}\p0\a", ShareAccess=7)
-        for view, size in (here, MIB), (there, MIB), (here, 100):
-            data = os.urandom(size)
-            (view / "p0/a").write_bytes(data)
-            assert client.read(file, 0, size) == data and client.loadfile(rf"{name}\p0\a") == data
-        client.close(file)
+        with open_file(r"p0\a") as file:
+            for view, size in (here, MIB), (there, MIB), (here, 100):
+                data = os.urandom(size)
+                (view / "p0/a").write_bytes(data)
+                file.seek(0)
+                assert b"".join(iter(lambda: file.read(64 * KIB), b"")) == data and read(r"p0\a") == data
         (there / "p0").rename(there / "p1/moved")
-        assert not client.chkpath(rf"{name}\p0") and client.loadfile(rf"{name}\P1\MOVED\A") == data
+        assert not client.path.exists(rf"{top}\p0") and read(r"P1\MOVED\A") == data
         (there / "p1/moved/a").unlink()
         create_empty_files(there / "p1/moved", 200)
-        assert listdir(r"p1\moved") == sorted(map(str, range(200)))
+        assert sorted(client.listdir(rf"{top}\p1\moved")) == sorted(map(str, range(200)))
 
     def test_lock_of_a_mount_excludes_the_client(self, box, smbclient, here):
         write_as_gateway_user(here / "a", b"old")

@@ -81,7 +81,7 @@ time.sleep(600)"""
 
 def test_copy_of_the_report_does_not_make_a_supervisor(box, standalone):
     # They start first, because the search goes by pid.
-    impostors = [box.spawn(*prefix, sys.executable, "-c", IMPOSTOR, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    impostors = [box.spawn(*prefix, system.PUBLIC_PYTHON, "-c", IMPOSTOR, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
                  for prefix in (system.as_user(GUEST), ["setpriv", "--bounding-set=-all", "--inh-caps=-all"],
                                 ["unshare", "--map-root-user"])]
     mount = standalone.mount()

@@ -134,12 +134,11 @@ def test_client_finds_the_certificates_of_the_distribution(box, s3, bundle):
     machine.shell(mount)
 
 
-@pytest.mark.parametrize("environment", ["python", "latest-python"])
-def test_wheel_has_the_command_and_the_library(box, environment):
+def test_wheel_has_the_command_and_the_library(box):
     machine = new_machine(box, "bullseye")
     prefix = box / "python"
     with system.host_network():
-        box.run(ROOT / "scripts/toolchain/pinned.sh", "conda", environment, prefix, timeout=600)
+        box.run(ROOT / "scripts/toolchain/pinned.sh", "conda", "python", prefix, timeout=600)
         box.run(prefix / "bin/python", "-m", "venv", prefix / "venv")
         box.run(prefix / "venv/bin/pip", "install", "--only-binary=:all:", artifact("*-abi3-manylinux_2_28_x86_64.whl"))
     box.run("cp", "-al", "--parents", prefix, machine.root, cwd="/")

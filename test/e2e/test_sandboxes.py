@@ -6,7 +6,6 @@ import shutil
 import signal
 import stat
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -270,7 +269,7 @@ def test_root_of_a_pod_has_no_power_over_the_mount(box, mapped, pod, program):
     pod.denies(0, "ls .trash")
     pod.denies(USER, "cat closed/open/.snapshots/old/f")  # The group could not search the old directory.
     pod.shell(USER, "cat public/open/.snapshots/old/f .curvefs.stats")
-    pod.shell(0, f"{sys.executable} -c 'import os; assert not os.listxattr(\"public\")'")
+    pod.shell(0, f"{system.PUBLIC_PYTHON} -c 'import os; assert not os.listxattr(\"public\")'")
 
 
 def test_users_of_the_host_retain_their_rights(box, mapped, pod, program):
@@ -320,7 +319,7 @@ def test_former_owner_cannot_change_an_open_file(box, cluster_fs, pod):
     assert mode_of(other / "file") == 0o640
     pod.shell(OTHER, "chmod 600 file")
     os.chown(other / "file", USER, USER)
-    pod.shell(0, f"{sys.executable} -c 'import os; os.chmod(\"file\", 0o644)'")  # without a stat(2) first
+    pod.shell(0, f"{system.PUBLIC_PYTHON} -c 'import os; os.chmod(\"file\", 0o644)'")  # without a stat(2) first
 
 
 def test_mapping_is_refused_without_the_option_or_with_squashing(cluster_fs, pod):

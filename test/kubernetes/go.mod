@@ -1,7 +1,7 @@
 // This module only pins the upstream CSI sidecars for test/e2e/test_real_kubernetes.py.
 module curvefs/test/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/kubernetes-csi/external-provisioner/v6/cmd/csi-provisioner

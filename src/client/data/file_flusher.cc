@@ -42,7 +42,7 @@ BufferList BytesOf(const std::vector<Segment>& segments) {
 
 std::string JoinSegments(const std::vector<Segment>& segments, size_t n) {
   std::string bytes;
-  bytes.resize_and_overwrite(n, [&](char* data, size_t) {  // libstdc++ 12 passes the capacity as the size.
+  bytes.resize_and_overwrite(n, [&](char* data, size_t) {
     CopyOut(BytesOf(segments), data);
     return n;
   });

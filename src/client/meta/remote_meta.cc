@@ -280,7 +280,7 @@ Status RemoteMeta::FetchInodes(std::span<meta::DirEntry* const> entries) {
                    copyset_.ReadAndCache<proto::GetInodesResponse>(MetaCall::kGetInodes, request, describe));
   if (response.inode_size() != request.inode_id_size())
     return {Code::kIo, "malformed GetInodes reply from the metaserver: wrong number of inodes"};
-  for (int i = 0; meta::DirEntry * entry : missing) {
+  for (int i = 0; meta::DirEntry* entry : missing) {
     entry->inode = FromWire(response.inode(i++));
     access_.Apply(&entry->inode);
   }

@@ -79,7 +79,7 @@ Result<SegmentHeader> DecodeSegmentHeader(std::string_view block) {
 void AppendFrame(std::string* out, Seq seq, uint32_t count, std::string_view encoded) {
   size_t start = out->size();
   size_t size = FrameSize(encoded.size());
-  out->resize_and_overwrite(start + size, [&](char* data, size_t) {  // libstdc++ 12 passes the capacity here
+  out->resize_and_overwrite(start + size, [&](char* data, size_t) {
     char* frame = data + start;
     StoreField<uint32_t>(frame, kFrameMagic);
     StoreField<uint32_t>(frame + kLengthAt, static_cast<uint32_t>(encoded.size()));

@@ -25,7 +25,7 @@ char* PutBytes(char* p, std::string_view bytes) {
 template <typename Fill>
 void AppendBytes(std::string* out, size_t size, Fill&& fill) {
   size_t start = out->size();
-  out->resize_and_overwrite(start + size, [&](char* data, size_t) {  // libstdc++ 12 passes the capacity here
+  out->resize_and_overwrite(start + size, [&](char* data, size_t) {
     fill(data + start);
     return start + size;
   });

@@ -155,7 +155,7 @@ Duration TimeSpent(const fs::ControlFields& operation, const std::string& part) 
 
 // strerrorname_np would need glibc 2.32.
 std::string ResultName(int error) {
-#define NAMED(e) {e, #e}
+#define NAMED(e) std::pair(e, #e)
   static const std::map<int, const char*> names = {
       {0, "ok"},      NAMED(E2BIG),   NAMED(EACCES),    NAMED(EAGAIN), NAMED(EBADF),  NAMED(EBUSY),
       NAMED(EDEADLK), NAMED(EDQUOT),  NAMED(EEXIST),    NAMED(EFBIG),  NAMED(EINTR),  NAMED(EINVAL),

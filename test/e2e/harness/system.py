@@ -110,6 +110,10 @@ def become_user(uid):
     os.setuid(uid)
 
 
+# Other users may be unable to reach the interpreter of the tests, which is in the build directory.
+PUBLIC_PYTHON = "/usr/bin/python3"
+
+
 def as_user(uid):
     """Returns the prefix of a command line that runs the command as another user."""
     require_programs("setpriv")

@@ -392,7 +392,7 @@ Status UmountFs(StateTxn& txn, OpContext& context, const proto::UmountFsRequest&
   const proto::Mountpoint* mount = nullptr;
   txn.state().ForEach<proto::Mountpoint>(MountPrefix(fs->fs_id()), [&](const proto::Mountpoint& m) {
     const bool matches = request.session_id() != 0 ? m.session_id() == request.session_id()
-                         : by_client               ? m.client_uuid() == request.client_uuid()
+                         : by_client ? m.client_uuid() == request.client_uuid()
                                      : m.host() == request.host() && m.mount_dir() == request.mount_dir();
     if (matches) mount = &m;
   });

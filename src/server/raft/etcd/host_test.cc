@@ -561,6 +561,29 @@ TEST_F(HostTest, IgnoresInvalidCommittedMembershipChange) {
   EXPECT_EQ(group->status().members, First({k1, k2, k3}).members);
 }
 
+TEST_F(HostTest, AcknowledgmentOfARoundThatWasNotSentConfirmsNoRead) {
+  FakeMachine machine(First({k1, k2, k3}));
+  Group* group = BecomeLeader(machine);
+  std::optional<Status> outcome;
+  group->Read([&](Status s) { outcome = s; });
+  Drain();
+  Message reply = From(k3, MessageType::kHeartbeatReply, 2);
+  std::string sent;
+  for (const Message& m : transport.messages) {
+    if (m.type == MessageType::kHeartbeat) sent = m.context;
+  }
+  for (const std::string& context : {std::string("x"), std::string(8, '\x7f'), sent + "x"}) {
+    reply.context = context;
+    host->Receive(reply);
+    Drain();
+    EXPECT_FALSE(outcome.has_value());
+  }
+  reply.context = sent;
+  host->Receive(reply);
+  Drain();
+  EXPECT_TRUE(outcome && outcome->ok());
+}
+
 TEST_F(HostTest, ReadsShareOneRound) {
   FakeMachine machine(First({k1, k2, k3}));
   Group* group = BecomeLeader(machine);

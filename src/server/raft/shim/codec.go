@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // The encoding between C++ and Go uses fixed-width little-endian integers and length-prefixed byte strings. The other
@@ -41,16 +42,17 @@ func (r *reader) bytes() []byte {
 func (r *reader) ids() []uint64 {
 	n := int(r.u32())
 	out := make([]uint64, 0, n)
-	for i := 0; i < n; i++ {
+	for range n {
 		out = append(out, r.u64())
 	}
 	return out
 }
-func (r *reader) conf() pb.ConfState { return pb.ConfState{Voters: r.ids(), Learners: r.ids()} }
-func (r *reader) meta() pb.SnapshotMetadata {
-	m := pb.SnapshotMetadata{Index: r.u64(), Term: r.u64()}
-	m.ConfState = r.conf()
-	return m
+func (r *reader) conf() *pb.ConfState { return &pb.ConfState{Voters: r.ids(), Learners: r.ids()} }
+func (r *reader) meta() *pb.SnapshotMetadata {
+	return &pb.SnapshotMetadata{Index: new(r.u64()), Term: new(r.u64()), ConfState: r.conf()}
+}
+func (r *reader) change() *pb.ConfChange {
+	return &pb.ConfChange{Type: new(pb.ConfChangeType(r.u8())), NodeId: new(r.u64())}
 }
 
 type writer struct{ b []byte }
@@ -80,25 +82,25 @@ func (w *writer) ids(ids []uint64) {
 		w.u64(id)
 	}
 }
-func (w *writer) conf(c pb.ConfState) {
-	w.ids(c.Voters)
-	w.ids(c.Learners)
+func (w *writer) conf(c *pb.ConfState) {
+	w.ids(c.GetVoters())
+	w.ids(c.GetLearners())
 }
-func (w *writer) meta(m pb.SnapshotMetadata) {
-	w.u64(m.Index)
-	w.u64(m.Term)
-	w.conf(m.ConfState)
+func (w *writer) meta(m *pb.SnapshotMetadata) {
+	w.u64(m.GetIndex())
+	w.u64(m.GetTerm())
+	w.conf(m.GetConfState())
 }
-func (w *writer) hard(h pb.HardState) {
-	w.u64(h.Term)
-	w.u64(h.Vote)
-	w.u64(h.Commit)
+func (w *writer) hard(h *pb.HardState) {
+	w.u64(h.GetTerm())
+	w.u64(h.GetVote())
+	w.u64(h.GetCommit())
 }
 
 // makeData returns the Data field of an entry that is not durable yet. Instead of the payload, it holds the payload's
 // size and the handle under which the C++ side stores it. The library parses a proposed membership change, so that must
-// be a real ConfChange: its ID holds the handle and its Context the size.
-func makeData(kind pb.EntryType, handle uint64, size uint32, change pb.ConfChange) []byte {
+// be a real ConfChange: its ID holds the handle and its Context the size. change may be nil.
+func makeData(kind pb.EntryType, handle uint64, size uint32, change *pb.ConfChange) []byte {
 	if kind == pb.EntryNormal {
 		if handle == 0 {
 			return nil
@@ -108,9 +110,8 @@ func makeData(kind pb.EntryType, handle uint64, size uint32, change pb.ConfChang
 		binary.LittleEndian.PutUint32(data[8:], size)
 		return data
 	}
-	change.ID = handle
-	change.Context = binary.LittleEndian.AppendUint32(nil, size)
-	data, err := change.Marshal()
+	data, err := proto.Marshal(&pb.ConfChange{Type: new(change.GetType()), NodeId: new(change.GetNodeId()), Id: &handle,
+		Context: binary.LittleEndian.AppendUint32(nil, size)})
 	if err != nil {
 		panic(err)
 	}
@@ -122,42 +123,42 @@ func payloadOf(e *pb.Entry) (handle uint64, size uint32) {
 	if len(e.Data) == 0 {
 		return 0, 0
 	}
-	if e.Type == pb.EntryNormal {
+	if e.GetType() == pb.EntryNormal {
 		return binary.LittleEndian.Uint64(e.Data), binary.LittleEndian.Uint32(e.Data[8:])
 	}
 	var change pb.ConfChange
-	if err := change.Unmarshal(e.Data); err != nil {
+	if err := proto.Unmarshal(e.Data, &change); err != nil {
 		panic(err)
 	}
-	return change.ID, binary.LittleEndian.Uint32(change.Context)
+	return change.GetId(), binary.LittleEndian.Uint32(change.Context)
 }
 
 // entries writes consecutive entries: their count, the first index, and then each entry.
-func (w *writer) entries(ents []pb.Entry) {
+func (w *writer) entries(ents []*pb.Entry) {
 	w.u32(uint32(len(ents)))
 	if len(ents) == 0 {
 		return
 	}
-	w.u64(ents[0].Index)
+	w.u64(ents[0].GetIndex())
 	for i := range ents {
-		handle, size := payloadOf(&ents[i])
-		w.u64(ents[i].Term)
-		w.u8(uint8(ents[i].Type))
+		handle, size := payloadOf(ents[i])
+		w.u64(ents[i].GetTerm())
+		w.u8(uint8(ents[i].GetType()))
 		w.u64(handle)
 		w.u32(size)
 	}
 }
-func (r *reader) entries() []pb.Entry {
+func (r *reader) entries() []*pb.Entry {
 	n := int(r.u32())
 	if n == 0 {
 		return nil
 	}
 	first := r.u64()
-	out := make([]pb.Entry, n)
+	out := make([]*pb.Entry, n)
 	for i := range out {
 		term, kind := r.u64(), pb.EntryType(r.u8())
 		handle, size := r.u64(), r.u32()
-		out[i] = pb.Entry{Term: term, Index: first + uint64(i), Type: kind, Data: makeData(kind, handle, size, pb.ConfChange{})}
+		out[i] = &pb.Entry{Term: &term, Index: new(first + uint64(i)), Type: &kind, Data: makeData(kind, handle, size, nil)}
 	}
 	return out
 }
@@ -174,31 +175,27 @@ func isSent(t pb.MessageType) bool {
 }
 
 func (w *writer) message(m *pb.Message) {
-	if !isSent(m.Type) {
-		panic("unsupported outgoing message type " + m.Type.String())
+	if !isSent(m.GetType()) {
+		panic("unsupported outgoing message type " + m.GetType().String())
 	}
-	w.u8(uint8(m.Type))
-	w.u64(m.To)
-	w.u64(m.From)
-	w.u64(m.Term)
-	w.u64(m.LogTerm)
-	w.u64(m.Index)
-	w.u64(m.Commit)
-	w.bool(m.Reject)
-	w.u64(m.RejectHint)
-	w.bytes(m.Context)
-	if m.Snapshot != nil {
-		w.meta(m.Snapshot.Metadata)
-	} else {
-		w.meta(pb.SnapshotMetadata{})
-	}
-	w.entries(m.Entries)
+	w.u8(uint8(m.GetType()))
+	w.u64(m.GetTo())
+	w.u64(m.GetFrom())
+	w.u64(m.GetTerm())
+	w.u64(m.GetLogTerm())
+	w.u64(m.GetIndex())
+	w.u64(m.GetCommit())
+	w.bool(m.GetReject())
+	w.u64(m.GetRejectHint())
+	w.bytes(m.GetContext())
+	w.meta(m.GetSnapshot().GetMetadata())
+	w.entries(m.GetEntries())
 }
-func (r *reader) message() pb.Message {
-	m := pb.Message{Type: pb.MessageType(r.u8()), To: r.u64(), From: r.u64(), Term: r.u64(), LogTerm: r.u64()}
-	m.Index, m.Commit, m.Reject, m.RejectHint = r.u64(), r.u64(), r.u8() != 0, r.u64()
-	m.Context = r.bytes()
-	if meta := r.meta(); m.Type == pb.MsgSnap {
+func (r *reader) message() *pb.Message {
+	m := &pb.Message{Type: new(pb.MessageType(r.u8())), To: new(r.u64()), From: new(r.u64()), Term: new(r.u64()),
+		LogTerm: new(r.u64()), Index: new(r.u64()), Commit: new(r.u64()), Reject: new(r.u8() != 0),
+		RejectHint: new(r.u64()), Context: r.bytes()}
+	if meta := r.meta(); m.GetType() == pb.MsgSnap {
 		m.Snapshot = &pb.Snapshot{Metadata: meta}
 	}
 	m.Entries = r.entries()

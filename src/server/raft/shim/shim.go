@@ -17,6 +17,7 @@ import "C"
 
 import (
 	cryptorand "crypto/rand"
+	"encoding/binary"
 	"fmt"
 	"math/rand"
 	"runtime"
@@ -64,11 +65,24 @@ type group struct {
 	ready    *raft.Ready // returned to the caller and not yet advanced
 	broken   string      // the panic message; if set, the group ignores all commands
 	touched  bool
-	proposed []pb.Entry // batched, because the library sends a message to every peer for each MsgProp
-	handles  []uint64   // of the entries in proposed
-	dropped  []uint64   // handles of rejected proposals; later proposals of the same Run are rejected too
+	proposed []*pb.Entry // batched, because the library sends a message to every peer for each MsgProp
+	handles  []uint64    // of the entries in proposed
+	dropped  []uint64    // handles of rejected proposals; later proposals of the same Run are rejected too
 	conf     *pb.ConfState
 	progress bool
+	lastRead readRound // the newest round that a heartbeat has carried
+}
+
+// readRound identifies a ReadIndex round. The library numbers the rounds of a term, and sends the number as the context
+// of its heartbeats.
+type readRound struct{ term, number uint64 }
+
+// roundOf returns the round of a heartbeat or of its response, and false if the message has no valid context.
+func roundOf(m *pb.Message) (readRound, bool) {
+	if len(m.Context) != 8 {
+		return readRound{}, false
+	}
+	return readRound{m.GetTerm(), binary.LittleEndian.Uint64(m.Context)}, true
 }
 
 // engine holds the groups of one thread. It is not safe for concurrent use. Engines are independent of each other.
@@ -192,7 +206,7 @@ func (g *group) propose() {
 	entries := g.proposed
 	g.proposed = nil // the library retains the slice
 	// A later proposal may depend on one that was dropped, and the caller learns of the drop only from this Run's result.
-	if len(g.dropped) > 0 || g.node.Step(pb.Message{Type: pb.MsgProp, Entries: entries}) != nil {
+	if len(g.dropped) > 0 || g.node.Step(&pb.Message{Type: new(pb.MsgProp), Entries: entries}) != nil {
 		g.dropped = append(g.dropped, g.handles...)
 	}
 	g.handles = g.handles[:0]
@@ -209,20 +223,26 @@ func (g *group) command(op uint8, r *reader) {
 		g.node.Tick()
 	case opStep:
 		m := r.message()
-		if m.Type == pb.MsgSnap && g.ready != nil {
+		if m.GetType() == pb.MsgSnap && g.ready != nil {
 			panic("a checkpoint was stepped while a Ready is outstanding")
+		}
+		// The library trusts the context. One that it has not sent would cause a panic, or confirm future reads.
+		if m.GetType() == pb.MsgHeartbeatResp {
+			if round, ok := roundOf(m); !ok || round.term != g.lastRead.term || round.number > g.lastRead.number {
+				m.Context = nil
+			}
 		}
 		_ = g.node.Step(m) // an error means that the message was ignored
 	case opPropose:
 		handle, size := r.u64(), r.u32()
-		g.proposed = append(g.proposed, pb.Entry{Data: makeData(pb.EntryNormal, handle, size, pb.ConfChange{})})
+		g.proposed = append(g.proposed, &pb.Entry{Data: makeData(pb.EntryNormal, handle, size, nil)})
 		g.handles = append(g.handles, handle)
 	case opProposeChange:
 		handle, size := r.u64(), r.u32()
 		// A V1 change affects one replica, so the group never enters a joint configuration.
-		change := pb.ConfChange{Type: pb.ConfChangeType(r.u8()), NodeID: r.u64()}
-		err := g.node.Step(pb.Message{Type: pb.MsgProp, Entries: []pb.Entry{
-			{Type: pb.EntryConfChange, Data: makeData(pb.EntryConfChange, handle, size, change)}}})
+		change := r.change()
+		err := g.node.Step(&pb.Message{Type: new(pb.MsgProp), Entries: []*pb.Entry{
+			{Type: new(pb.EntryConfChange), Data: makeData(pb.EntryConfChange, handle, size, change)}}})
 		if err != nil {
 			g.dropped = append(g.dropped, handle)
 		}
@@ -248,13 +268,13 @@ func (g *group) command(op uint8, r *reader) {
 		g.node.ReportSnapshot(peer, status)
 	case opApplyChange:
 		index := r.u64()
-		change := pb.ConfChange{Type: pb.ConfChangeType(r.u8()), NodeID: r.u64()}
-		if change.Type == pb.ConfChangeAddLearnerNode || change.Type == pb.ConfChangeAddNode {
+		change := r.change()
+		if change.GetType() == pb.ConfChangeAddLearnerNode || change.GetType() == pb.ConfChangeAddNode {
 			g.store.minSnap = index
 		}
 		g.conf = g.node.ApplyConfChange(change)
 	case opCheckpointMade:
-		if meta := r.meta(); meta.Index > g.store.snap.Index {
+		if meta := r.meta(); meta.GetIndex() > g.store.snap.GetIndex() {
 			g.store.snap = meta
 		}
 	case opCompact:
@@ -290,7 +310,7 @@ func (g *group) create(r *reader) {
 		Logger:            panicLogger{},
 	}
 	s := &g.store
-	s.hard = pb.HardState{Term: r.u64(), Vote: r.u64(), Commit: r.u64()}
+	s.hard = &pb.HardState{Term: new(r.u64()), Vote: new(r.u64()), Commit: new(r.u64())}
 	s.conf = r.conf()
 	s.snap = r.meta()
 	s.minSnap = r.u64()
@@ -367,7 +387,7 @@ func (g *group) writeOutput(w *writer) {
 	w.u8(uint8(status.RaftState))
 	w.ids(g.dropped)
 	if g.conf != nil {
-		w.conf(*g.conf)
+		w.conf(g.conf)
 	}
 	if g.progress {
 		g.writeProgress(w)
@@ -382,6 +402,11 @@ func (g *group) takeReady() *raft.Ready {
 	if g.ready == nil && g.node.HasReady() {
 		taken := g.node.Ready()
 		g.ready = &taken
+		for _, m := range taken.Messages {
+			if round, ok := roundOf(m); ok && m.GetType() == pb.MsgHeartbeat {
+				g.lastRead = round
+			}
+		}
 		return g.ready
 	}
 	return nil
@@ -405,12 +430,12 @@ func writeReady(w *writer, rd *raft.Ready) {
 	w.bool(rd.MustSync)
 	w.bool(!raft.IsEmptyHardState(rd.HardState))
 	w.hard(rd.HardState)
-	w.meta(rd.Snapshot.Metadata)
+	w.meta(rd.Snapshot.GetMetadata())
 	w.entries(rd.Entries)
 	w.entries(rd.CommittedEntries)
 	w.u32(uint32(len(rd.Messages)))
-	for i := range rd.Messages {
-		w.message(&rd.Messages[i])
+	for _, m := range rd.Messages {
+		w.message(m)
 	}
 	w.u32(uint32(len(rd.ReadStates)))
 	for _, s := range rd.ReadStates {

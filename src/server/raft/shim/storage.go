@@ -22,17 +22,17 @@ type storage struct {
 	baseTerm uint64
 	entries  []entry
 
-	hard pb.HardState // at startup; the library reads it once
-	conf pb.ConfState // as of the applied index at startup
+	hard *pb.HardState // at startup; the library reads it once
+	conf *pb.ConfState // as of the applied index at startup
 
-	snap    pb.SnapshotMetadata // the newest checkpoint of the state machine
-	minSnap uint64              // a checkpoint before this index does not list the newest replica
-	wanted  bool                // the library needs a newer checkpoint than snap
+	snap    *pb.SnapshotMetadata // the newest checkpoint of the state machine
+	minSnap uint64               // a checkpoint before this index does not list the newest replica
+	wanted  bool                 // the library needs a newer checkpoint than snap
 }
 
-func (s *storage) InitialState() (pb.HardState, pb.ConfState, error) { return s.hard, s.conf, nil }
-func (s *storage) FirstIndex() (uint64, error)                       { return s.base + 1, nil }
-func (s *storage) LastIndex() (uint64, error)                        { return s.base + uint64(len(s.entries)), nil }
+func (s *storage) InitialState() (*pb.HardState, *pb.ConfState, error) { return s.hard, s.conf, nil }
+func (s *storage) FirstIndex() (uint64, error)                         { return s.base + 1, nil }
+func (s *storage) LastIndex() (uint64, error)                          { return s.base + uint64(len(s.entries)), nil }
 
 func (s *storage) Term(i uint64) (uint64, error) {
 	switch {
@@ -47,7 +47,7 @@ func (s *storage) Term(i uint64) (uint64, error) {
 }
 
 // Entries applies maxSize to the real payload sizes, which the library does not see.
-func (s *storage) Entries(lo, hi, maxSize uint64) ([]pb.Entry, error) {
+func (s *storage) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	if lo <= s.base {
 		return nil, raft.ErrCompacted
 	}
@@ -62,39 +62,39 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]pb.Entry, error) {
 			break
 		}
 	}
-	out := make([]pb.Entry, n)
+	out := make([]*pb.Entry, n)
 	for i := range out {
 		e := s.entries[lo+uint64(i)-s.base-1]
-		out[i] = pb.Entry{Term: e.term, Index: lo + uint64(i), Type: pb.EntryType(e.kind)}
+		out[i] = &pb.Entry{Term: new(e.term), Index: new(lo + uint64(i)), Type: new(pb.EntryType(e.kind))}
 	}
 	return out, nil
 }
 
 // Snapshot returns only the metadata; the C++ side streams the state. A replica rejects a checkpoint that was taken before
 // it joined the group, so in that case Snapshot requests a newer one.
-func (s *storage) Snapshot() (pb.Snapshot, error) {
-	if s.snap.Index == 0 || s.snap.Index < s.minSnap || s.snap.Index < s.base {
+func (s *storage) Snapshot() (*pb.Snapshot, error) {
+	if s.snap.GetIndex() == 0 || s.snap.GetIndex() < s.minSnap || s.snap.GetIndex() < s.base {
 		s.wanted = true
-		return pb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return pb.Snapshot{Metadata: s.snap}, nil
+	return &pb.Snapshot{Metadata: s.snap}, nil
 }
 
 // append adds durable entries. It first truncates the log at their first index.
-func (s *storage) append(ents []pb.Entry) {
+func (s *storage) append(ents []*pb.Entry) {
 	for i := range ents {
-		at := ents[i].Index - s.base - 1
+		at := ents[i].GetIndex() - s.base - 1
 		if i == 0 {
 			s.entries = s.entries[:at]
 		}
-		_, size := payloadOf(&ents[i])
-		s.entries = append(s.entries, entry{ents[i].Term, size, uint8(ents[i].Type)})
+		_, size := payloadOf(ents[i])
+		s.entries = append(s.entries, entry{ents[i].GetTerm(), size, uint8(ents[i].GetType())})
 	}
 }
 
 // reset replaces the log with an installed checkpoint.
-func (s *storage) reset(meta pb.SnapshotMetadata) {
-	s.base, s.baseTerm, s.entries, s.snap = meta.Index, meta.Term, nil, meta
+func (s *storage) reset(meta *pb.SnapshotMetadata) {
+	s.base, s.baseTerm, s.entries, s.snap = meta.GetIndex(), meta.GetTerm(), nil, meta
 }
 
 // compact discards the entries up to and including index, which must not exceed the newest checkpoint's index.
