@@ -378,8 +378,10 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
   const auto bytes = Fetch(name, digest, offset + n, whole);
   if (!bytes && (!whole || bytes.error().code() != Code::kCorrupt)) return bytes.error();
   // Damage in another part of the object must not fail this read. A wrong range gets the store's error.
-  const bool copied = bytes && CopyRange({{*bytes, 0, (*bytes)->size()}}, offset, out, n);
-  return copied ? Status() : inner_->Read(name, digest, offset, out, n);
+  if (bytes) {
+    if (CopyRange({{*bytes, 0, (*bytes)->size()}}, offset, out, n)) return {};
+  }
+  return inner_->Read(name, digest, offset, out, n);
 }
 
 Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name, uint32_t digest) {

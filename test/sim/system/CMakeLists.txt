@@ -1,7 +1,8 @@
 # The simulator of the whole system. See docs/simulation.md.
 curvefs_sources(os_sources ../os)
 add_library(sim_os OBJECT ${os_sources})
-target_compile_options(sim_os PRIVATE -O2)
+# It replaces functions of std::thread whose parameters have private types.
+target_compile_options(sim_os PRIVATE -O2 -fno-access-control)
 target_link_libraries(sim_os PUBLIC curvefs_test_support)
 add_library(sim_services OBJECT data_store.cc grpc.cc servers.cc)
 target_link_libraries(sim_services PUBLIC curvefs_fake_etcd curvefs_mds_process curvefs_metaserver_process curvefs_raft_etcd)

@@ -343,7 +343,9 @@ TEST_F(SweepTest, SnapshotsStayIntactInTheFileSystemAndInItsBackups) {
       taken.erase(deleted);
     }
     if (random_() % 10 == 0) TakeSnapshot(std::to_string(++names_));
-    if (random_() % 5 == 0) ASSERT_TRUE(service().Delete(&client::IsVisible).ok());
+    if (random_() % 5 == 0) {
+      ASSERT_TRUE(service().Delete(&client::IsVisible).ok());
+    }
     // An interrupted sweep must leave a valid state too.
     if (random_() % 2 == 0) {
       std::atomic<int64_t> checks = random_() % 2 == 0 ? INT64_MAX : static_cast<int64_t>(random_() % 600);
@@ -362,8 +364,9 @@ TEST_F(SweepTest, SnapshotsStayIntactInTheFileSystemAndInItsBackups) {
     // The restore must refer only to objects that the file system still has.
     const Records pins = ReadLive({meta::KeyKind::kVersion});
     for (const auto& [key, value] : records) {
-      if (meta::KindOfKey(key) == meta::KeyKind::kVersion && meta::ExtentInRecord(key, value))
+      if (meta::KindOfKey(key) == meta::KeyKind::kVersion && meta::ExtentInRecord(key, value)) {
         EXPECT_TRUE(pins.contains(key));
+      }
     }
   }
   EXPECT_GT(absent, 1'000u);

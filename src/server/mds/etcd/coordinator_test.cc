@@ -257,7 +257,7 @@ TEST_P(CoordinatorContract, WatchDeliversAllEventsInOrder) {
     seen.insert(seen.end(), events->begin(), events->end());
   });
   other.Put("v", "not this");
-  other.Commit({.changes = {{"w/2", "b", {}}, {"w/1", std::nullopt, {}}}});
+  ASSERT_TRUE(other.Commit({.changes = {{"w/2", "b", {}}, {"w/1", std::nullopt, {}}}}).has_value());
   const LeaseId lease = other.Grant(600s);
   other.Put("w/3", "c", lease);
   EXPECT_TRUE(other.Revoke(lease).ok());
