@@ -68,7 +68,7 @@ def measure(metaservers):
         servers = [process["pid"] for process in processes if process["name"].startswith("metaserver")]
         counts = multiprocessing.RawArray("q", options.workers)
         for worker in range(options.workers):
-            process = multiprocessing.Process(target=create_files, args=(mounts[worker % len(mounts)], worker, counts))
+            process = multiprocessing.get_context("fork").Process(target=create_files, args=(mounts[worker % len(mounts)], worker, counts))
             process.start()
             cleanup.callback(process.join)
             cleanup.callback(process.kill)

@@ -112,7 +112,7 @@ def measure_files():
     for path in *tops, probe:
         path.mkdir()
     empty, counts = resident_bytes(), multiprocessing.RawArray("q", len(tops))
-    workers = [multiprocessing.Process(target=create_files, args=(top, options.count // len(tops), i, counts))
+    workers = [multiprocessing.get_context("fork").Process(target=create_files, args=(top, options.count // len(tops), i, counts))
                for i, top in enumerate(tops)]
     cpu_before = sum(map(cpu_seconds, metaservers()))
     for worker in workers:
@@ -220,7 +220,7 @@ def measure_clients():
     def connect_all():
         for first in range(0, options.count, 1000):
             ours, theirs = multiprocessing.Pipe()
-            process = multiprocessing.Process(target=serve_clients, args=(range(options.count)[first:first + 1000], theirs))
+            process = multiprocessing.get_context("fork").Process(target=serve_clients, args=(range(options.count)[first:first + 1000], theirs))
             process.start()
             cleanup.callback(process.kill)
             theirs.close()

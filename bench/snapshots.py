@@ -80,7 +80,7 @@ def create_files(directory, slowest):
 
 def measure_creation(root, files):
     directory, slowest = Path(tempfile.mkdtemp(dir=root)), multiprocessing.RawValue("d", 0)
-    writer = multiprocessing.Process(target=create_files, args=(directory, slowest))
+    writer = multiprocessing.get_context("fork").Process(target=create_files, args=(directory, slowest))
     writer.start()
     times, pauses = [], []
     for i in range(9):

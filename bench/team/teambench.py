@@ -147,7 +147,7 @@ def stat_all(path, names, seconds):
 
 def count_jobs(*jobs):
     """Runs each job, a tuple (function, arguments...), in its own process. Returns their counts, and the total rate."""
-    with mp.Pool(len(jobs)) as pool:
+    with mp.get_context("fork").Pool(len(jobs)) as pool:
         costs, start = Costs(), now()
         results = [pool.apply_async(job[0], job[1:]) for job in jobs]
         counts = [result.get() for result in results]
@@ -176,7 +176,7 @@ def write_forever(path):
 
 def run_with_neighbor(background, argument, job):
     """Measures `job` while another process runs background(argument)."""
-    neighbor = mp.Process(target=background, args=(argument,))
+    neighbor = mp.get_context("fork").Process(target=background, args=(argument,))
     neighbor.start()
     time.sleep(1)
     try:

@@ -191,7 +191,7 @@ def test_open_reader_sees_synced_writes_of_an_unprivileged_user(box, views, scal
 def test_copy_file_range_honors_o_sync(views):
     with opened(views[0] / "source") as source, opened(views[0] / "copy", os.O_WRONLY | os.O_CREAT | os.O_SYNC) as copy:
         os.write(source, b"content")
-        assert os.copy_file_range(source, copy, 100, 2, 1) == 5
+        assert system.copy_file_range(source, copy, 100, 2, 1) == 5
         assert (views[1] / "copy").read_bytes() == b"\0ntent"
 
 

@@ -13,7 +13,7 @@ from harness.cluster import Cluster
 from harness.control import send_command
 from harness.s3 import start_test_server
 from harness.sandbox import ANY_FAILURE
-from harness.system import frozen
+from harness.system import copy_file_range, frozen
 from harness.util import (MIB, describe_tree, files_below, fill_tree, full, has_data, long, opened, partition_of,
                           raises_errno, stats_below, total_space, wait_until, write_in_synced_pieces, write_synced)
 
@@ -468,7 +468,7 @@ def test_fsck_counts_the_copies_between_the_partitions_of_a_fork(box, cluster):
 
     def copy(source, target):
         with open(source, "rb") as reader, open(target, "wb") as writer:
-            assert os.copy_file_range(reader.fileno(), writer.fileno(), len(DATA)) == len(DATA)
+            assert copy_file_range(reader.fileno(), writer.fileno(), len(DATA)) == len(DATA)
         assert partition_of(source) != partition_of(target)
 
     with fs.mount() as origin:

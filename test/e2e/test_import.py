@@ -10,7 +10,7 @@ import urllib.parse
 
 import pytest
 
-from harness import third_party_s3
+from harness import system, third_party_s3
 from harness.bucket import Prefix, paths_with, read_tree
 from harness.filesystem import Standalone
 from harness.s3 import ACCESS_KEY, SECRET_KEY, FaultProxy, Forwarder, start_test_server
@@ -82,7 +82,7 @@ def test_imported_files_are_ordinary_and_the_source_is_only_read(box, source, fs
         (top / "rename").rename(top / "renamed")
         os.link(top / "renamed", top / "link")
         with opened(top / "renamed") as fd, opened(mount / "part") as part:
-            assert os.copy_file_range(fd, part, 2 * MIB, 3 * MIB - 5) == 2 * MIB
+            assert system.copy_file_range(fd, part, 2 * MIB, 3 * MIB - 5) == 2 * MIB
         box.curvefs("compact", top)
         box.curvefs("clone", top, mount / "clone")
     expected = {"middle": data[:4] + b"new" + data[7:], "tiny": b"0123new789", "append": data + b"tail", "renamed": data, "link": data,
@@ -112,7 +112,7 @@ def test_copies_outlive_the_objects(box, source, fs):
             for key, data in objects.items():
                 (to / "range" / key).parent.mkdir(parents=True, exist_ok=True)
                 with opened(origin / key, os.O_RDONLY) as fd, opened(to / "range" / key) as copy:
-                    while os.copy_file_range(fd, copy, len(data)):
+                    while system.copy_file_range(fd, copy, len(data)):
                         pass
         for key in objects:
             del source[key]

@@ -74,7 +74,7 @@ def test_exactly_one_mount_claims_a_job(box, metaservers, pids, scale):
     for create, source, _ in ways:
         for job in jobs:
             create(tops[0] / box.path.name / source.format(job))
-    barrier = multiprocessing.Barrier(2)
+    barrier = multiprocessing.get_context("fork").Barrier(2)
 
     def claim(top):
         os.chdir(top / box.path.name)
@@ -221,7 +221,7 @@ def test_extension_does_not_overtake_dirty_pages(standalone, call):
         os.posix_fallocate(fd, 0, MIB)
     else:
         with opened(mount / "zeros", os.O_RDONLY) as zeros:
-            os.copy_file_range(zeros, fd, MIB // 2, 0, MIB // 2)
+            system.copy_file_range(zeros, fd, MIB // 2, 0, MIB // 2)
     assert os.fstat(fd).st_size == MIB
     with opened(mount / "later") as other:
         os.fsync(other)

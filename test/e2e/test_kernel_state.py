@@ -9,6 +9,7 @@ import tarfile
 
 import pytest
 
+from harness import system
 from harness.filesystem import Standalone
 from harness.s3 import start_test_server
 from harness.sandbox import join_all
@@ -202,7 +203,7 @@ def test_copy_includes_dirty_data(directory):
         with opened(path) as source, opened(f"{path}.copy") as copy:
             os.ftruncate(source, FILE_SIZE)
             with write(path, source):
-                assert os.copy_file_range(source, copy, len(DATA), DATA_OFFSET, 0) == len(DATA), path
+                assert system.copy_file_range(source, copy, len(DATA), DATA_OFFSET, 0) == len(DATA), path
             assert os.pread(copy, FILE_SIZE, 0) == DATA, path
 
 

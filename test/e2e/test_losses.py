@@ -266,7 +266,7 @@ def test_no_call_builds_on_a_loss_through_an_old_descriptor(standalone):
         mount.crash()
         with raises_errno(errno.EIO):
             os.fsync(fd)
-        calls = [lambda fd: os.copy_file_range(source, fd, len(OLD), 0, MIB), lambda fd: os.ftruncate(fd, 2 * MIB),
+        calls = [lambda fd: system.copy_file_range(source, fd, len(OLD), 0, MIB), lambda fd: os.ftruncate(fd, 2 * MIB),
                  lambda fd: os.posix_fallocate(fd, 0, 3 * MIB)]
         for call in calls * 2:
             with raises_errno(errno.EIO):

@@ -408,7 +408,7 @@ def test_lost_partition_is_reported_and_can_be_abandoned(box, private_cluster):
 def clone(source, target, offset=0):
     with open(source, "rb") as reader, open(target, "wb") as writer:
         size = os.fstat(reader.fileno()).st_size
-        assert os.copy_file_range(reader.fileno(), writer.fileno(), size, 0, offset) == size
+        assert system.copy_file_range(reader.fileno(), writer.fileno(), size, 0, offset) == size
         os.fsync(writer.fileno())
 
 

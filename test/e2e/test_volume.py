@@ -8,7 +8,7 @@ import shutil
 
 import pytest
 
-from harness import disks
+from harness import disks, system
 from harness.crash_writer import CrashWriter, sleep_until_crash
 from harness.filesystem import Standalone
 from harness.util import (GIB, KIB, MIB, OPERATION_FAILED, full, has_data, opened, raises_errno, retry, total_space,
@@ -152,7 +152,7 @@ def test_codecs_clones_compaction_quotas_and_trash(box):
         write_synced(mount / "original", data)
         assert used_space(mount) < 2 * MIB
         with opened(mount / "original") as source, opened(mount / "clone") as target:
-            assert os.copy_file_range(source, target, len(data)) == len(data)
+            assert system.copy_file_range(source, target, len(data)) == len(data)
         (mount / "original").unlink()
         box.curvefs("trash", "empty", mount)
         write_in_synced_pieces(mount / "pieces", data[:MIB], 16 * KIB)

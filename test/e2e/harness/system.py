@@ -17,6 +17,7 @@ from harness.util import DEADLINE, opened, require_programs, wait_until
 _libc = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNS, _CLONE_NEWNET = 0x20000, 0x40000000
 _MS_REC, _MS_PRIVATE = 0x4000, 1 << 18
+_SYS_PIDFD_OPEN = 434
 _MNT_FORCE = 1
 _MNT_DETACH = 2
 
@@ -72,9 +73,8 @@ def send_signal(pid, number):
 
 def has_exited(pid, timeout=0):
     """Returns whether all threads of the process exit within `timeout` seconds."""
-    try:
-        fd = os.pidfd_open(pid)
-    except OSError:
+    fd = _libc.syscall(_SYS_PIDFD_OPEN, pid, 0)  # A Python that was built for an old C library lacks os.pidfd_open.
+    if fd < 0:
         return True
     try:
         poller = select.poll()
@@ -82,6 +82,15 @@ def has_exited(pid, timeout=0):
         return bool(poller.poll(timeout * 1000))
     finally:
         os.close(fd)
+
+
+def copy_file_range(source, target, count, source_offset=None, target_offset=None):
+    """Works like os.copy_file_range, which a Python that was built for an old C library lacks."""
+    offsets = [None if offset is None else ctypes.byref(ctypes.c_int64(offset)) for offset in (source_offset, target_offset)]
+    copied = _libc.copy_file_range(source, offsets[0], target, offsets[1], ctypes.c_size_t(count), 0)
+    if copied < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return copied
 
 
 def kill_and_wait(pid):
