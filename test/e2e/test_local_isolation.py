@@ -5,7 +5,6 @@ import shutil
 import stat
 import struct
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
