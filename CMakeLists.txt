@@ -62,6 +62,10 @@ endif()
 find_program(MOLD mold)
 if(MOLD)
   add_link_options(-fuse-ld=mold)
+  # mold 2.40 cannot parse the linker script through which GCC 16 adds libatomic, and we do not need that library.
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 16)
+    add_link_options(-fno-link-libatomic)
+  endif()
 endif()
 
 find_package(absl REQUIRED)

@@ -19,6 +19,7 @@ endif()
 
 # Python and nanobind come from the build machine, even in a portable build.
 set(CMAKE_FIND_ROOT_PATH "")
+set(CMAKE_CROSSCOMPILING OFF)
 find_package(Python REQUIRED COMPONENTS Interpreter Development.Module)
 find_package(nanobind CONFIG REQUIRED)
 # With a separate back end, one module serves all versions of Python through the stable ABI.

@@ -162,7 +162,8 @@ def test_pages_follow_the_cluster(box):
     assert browser.run("return [...document.querySelectorAll('.check .pill.ok')].every(e => !e.checkVisibility())")
     browser.check_page("degraded")
     browser.click("#theme")
-    assert [entry for entry in browser.driver.get_log("browser") if entry["level"] == "SEVERE"] == []
+    log = browser.driver.execute("getLog", {"type": "browser"})["value"]
+    assert [entry for entry in log if entry["level"] == "SEVERE"] == []
     resources = browser.run("return performance.getEntriesByType('resource').map(entry => entry.name)")
     assert resources and all(url.startswith(f"http://{address}/") for url in resources)
 

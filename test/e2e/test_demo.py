@@ -66,5 +66,5 @@ def test_demo_uses_the_library_without_dev_fuse(box, run_demo, script):
 
 def test_missing_program_is_reported_as_skipped(box):
     (box.mkdir("build") / "curvefs").symlink_to(box.program("curvefs"))
-    box.run(sys.executable, "-m", "pytest", HERE / "test_posix.py", "--build-dir", box / "build", "-n", 0,
+    box.run(sys.executable, "-m", "pytest", HERE / "test_posix.py", f"--build-dir={box / 'build'}", "-n", 0,
             "-k", "standalone", says=r"^=+ \d+ skipped(, \d+ deselected)? in")

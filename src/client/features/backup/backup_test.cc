@@ -383,6 +383,7 @@ TEST_F(ReplicaTest, InterruptedExpiryLeavesNoDeltaWithoutItsBase) {
 
 TEST_F(ReplicaTest, MergeThatIsOvertakenDamagesNoBackup) {
   // The names of the archives are random, and decide which of two equal ones a restore selects.
+  int overtaken = 0;
   for (int round = 0; round < 24; ++round) {
     Write("file", std::to_string(round));
     client_.now += 1min;
@@ -397,11 +398,13 @@ TEST_F(ReplicaTest, MergeThatIsOvertakenDamagesNoBackup) {
       return Status();
     };
     ASSERT_TRUE(MergeBackups(site_, silent_).ok());
+    overtaken += !std::exchange(store_.on_manifest, nullptr);  // Not every backup needs a merge.
     ASSERT_TRUE(expiries == 2 || RestoredRecords(store_, {}, id)) << round;
     ASSERT_TRUE(MergeBackups(site_, silent_).ok() && ExpireBackups(site_).ok());
     ASSERT_TRUE(RestoredRecords(store_, {}, id)) << round;
     ASSERT_TRUE(client::PurgeSnapshots(client_).ok());
   }
+  EXPECT_GE(overtaken, 16);
 }
 
 TEST_F(ReplicaTest, ReportsMissingObjectsUntilADrillHasPassed) {
