@@ -43,6 +43,9 @@ class RollbackTest : public testing::Test {
     options.standalone.seed = 1;
     options.standalone.copyset.background = false;
     options.data.inline_max = 1;  // Some of the files then have objects.
+    // SweepTest compares raw records. A compaction changes no inode record, so after a sweep, a cut has the
+    // compacted extents of a file that is outside the snapshot's directory.
+    options.data.idle = std::chrono::hours(1);
     fs_ = FileSystem::Open(disk_, Clock::System(), "/fs", options).value();
     top_ = fs_->vfs().MkDir(kRoot, kRootInode, "top", 0755).value().inode.id;
     outside_ = fs_->vfs().MkDir(kRoot, kRootInode, "outside", 0755).value().inode.id;
