@@ -427,8 +427,9 @@ class TestSmb:
             for view, size in (here, MIB), (there, MIB), (here, 100):
                 data = os.urandom(size)
                 (view / "p0/a").write_bytes(data)
-                file.seek(0)
-                assert b"".join(iter(lambda: file.read(64 * KIB), b"")) == data and read(r"p0\a") == data
+                # file.read() would stop at the size that the file had when it was opened.
+                parts = [file.fd.read(offset, 64 * KIB) for offset in range(0, size, 64 * KIB)]
+                assert b"".join(parts) == data and read(r"p0\a") == data
         (there / "p0").rename(there / "p1/moved")
         assert not client.path.exists(rf"{top}\p0") and read(r"P1\MOVED\A") == data
         (there / "p1/moved/a").unlink()
