@@ -62,9 +62,12 @@ class Accountant final : public Program {
     return scenario().standalone() || (!mount.disturbed && !(directories_ > 1 && scenario().server_faults()));
   }
 
-  // Attempts are 500 ms apart. A new leader purges no deleted file until its grace period has ended.
+  // Attempts are 500 ms apart. A new leader purges no deleted file until its grace period has ended. The
+  // session of a dead mount can retain one until it expires.
   static bool IsLastAttempt(int attempt) {
-    return attempt >= 8 && (scenario().standalone() || !scenario().server_faults() || attempt == 80);
+    if (attempt < 8) return false;
+    return scenario().standalone() || !(scenario().server_faults() || scenario().mount_faults()) ||
+           attempt == 80;
   }
 
   Result<Sizes> Walk(const View& view) const {
