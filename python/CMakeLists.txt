@@ -17,7 +17,8 @@ else()
   install(TARGETS curvefs RUNTIME DESTINATION ${SKBUILD_SCRIPTS_DIR} COMPONENT python)
 endif()
 
-# Python and nanobind come from the build machine, even in a portable build.
+# Python and nanobind come from the build machine, even in a portable build. CMake would refuse to run the
+# interpreter while it cross-compiles.
 set(CMAKE_FIND_ROOT_PATH "")
 set(CMAKE_CROSSCOMPILING OFF)
 find_package(Python REQUIRED COMPONENTS Interpreter Development.Module)
