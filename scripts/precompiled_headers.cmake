@@ -3,6 +3,8 @@
 if(NOT (CURVEFS_QUICK OR CURVEFS_SANITIZE OR (CMAKE_BUILD_TYPE STREQUAL RelWithDebInfo AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)))
   function(curvefs_use_headers)
   endfunction()
+  # Debian's Abseil uses uintptr_t without including its header.
+  add_compile_options("SHELL:-include cstdint")
   return()
 endif()
 
