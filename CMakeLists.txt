@@ -25,6 +25,11 @@ if(CCACHE)
   if(CURVEFS_QUICK)
     set(sharing CCACHE_BASEDIR= CCACHE_DEPEND=1)
   endif()
+  # ccache does not recognize GCC behind a script named c++, and would then tie the precompiled header, and with it every
+  # object, to one build directory.
+  if(CMAKE_CXX_COMPILER_ID STREQUAL GNU)
+    list(APPEND sharing CCACHE_COMPILERTYPE=gcc)
+  endif()
   # With huge pages for its heap, the compiler takes fewer page faults.
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env GLIBC_TUNABLES=glibc.malloc.hugetlb=1 ${sharing}
       CCACHE_SLOPPINESS=pch_defines,time_macros ${CCACHE})
