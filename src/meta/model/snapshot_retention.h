@@ -2,8 +2,8 @@
 //
 // The marker of a cut makes a partition save versions of all its records. A snapshot of a directory needs
 // only those of the inodes that were below or above that directory at the cut. The others are dropped inode
-// by inode, which preserves this invariant: in each cut, an inode either has all its records, or does not
-// exist.
+// by inode. In each cut, an inode therefore either has all its records, or does not exist. An inode that no
+// snapshot needs may have the extents of a later compaction, because that changes no inode record.
 //
 // Call NoteVersion for each version, AddRecord until TakeUnknown returns nothing, Decide once, and then the
 // const methods. Not thread-safe.
