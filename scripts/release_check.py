@@ -57,10 +57,11 @@ def plan():
     """Returns the shell command of each step, in order."""
     # The seeds depend only on the version, so that a new commit cannot pass by avoiding a seed that has failed.
     first_seed = zlib.crc32(output_of("scripts/version.sh").encode())
-    steps = {group: f"scripts/test.sh {group}" for group in output_of("scripts/test.sh", "--list").split()}
-    for number in range(1, SOAK_STEPS + 1):
-        seed = first_seed + number * 10**6
-        steps[f"simulator-{number}"] = f"make soak SOAK='--brief --seconds {SOAK_SECONDS} --first-seed {seed}'"
+    # The simulator comes first, because it is the step that most often needs a fix, which restarts the run.
+    seeds = {number: first_seed + number * 10**6 for number in range(1, SOAK_STEPS + 1)}
+    steps = {f"simulator-{number}": f"make soak SOAK='--brief --seconds {SOAK_SECONDS} --first-seed {seed}'"
+             for number, seed in seeds.items()}
+    steps |= {group: f"scripts/test.sh {group}" for group in output_of("scripts/test.sh", "--list").split()}
     steps["benchmarks"] = "CURVEFS=$PWD/build/release-check/new/bin/curvefs bench/team/publish.py"
     steps["speed"] = ("scripts/build_previous.sh tarball && mkdir -p build/release-check/old && "
                       "tar -C build/release-check/old --strip-components 1 -xf build/previous/build/dist/*-x86_64.tar.gz && "
