@@ -185,8 +185,10 @@ run_group() {
       check "install the Python package" scripts/setup_python.sh
       tests=test/e2e/python run_pytest -m full -n 0
       ;;
-    slow-e2e) run_pytest -m "full and not nemesis and not checker" -k "not hostile_tenant" -n 0 ;;
-    hostile) run_pytest -m full -k hostile_tenant -n 0 ;;
+    slow-e2e)
+      build "$default" object_test && run_pytest -m "full and not nemesis and not checker" -k "not hostile_tenant" -n 0
+      ;;
+    hostile) build "$default" hostile_tenant && run_pytest -m full -k hostile_tenant -n 0 ;;
     nemesis-long) run_pytest -m "nemesis and full" -k "not one-hour" -n 0 ;;
     nemesis-hour) run_pytest -m "nemesis and full" -k one-hour -n 0 -rP ;;
     checker-hour)
