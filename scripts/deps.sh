@@ -49,7 +49,7 @@ kubernetes=("${dist[@]}" containerd runc containernetworking-plugins iptables so
 gateways=(nfs-ganesha nfs-ganesha-vfs libnfs-utils samba samba-vfs-modules smbclient rclone)
 full=(ceph-mon ceph-osd ceph-common radosgw rclone s3fs)
 bench=("${bootstrap[@]}" ceph-mon ceph-osd ceph-mds ceph-fuse ceph-common moosefs-master moosefs-chunkserver moosefs-client
-       etcd-server g++ git iproute2 e2fsprogs util-linux python3-pip)
+       etcd-server g++ git iproute2 e2fsprogs jq util-linux python3-pip)
 is_supported || build=("${bootstrap[@]}") quick=() demo=()
 
 wanted=("${run[@]}")
