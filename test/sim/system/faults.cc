@@ -36,18 +36,19 @@ void Partition(os::Machine& machine, const std::vector<os::Machine*>& others, Du
   for (const auto& [from, to] : cuts) from->cut_to.erase(from->cut_to.find(to->address));
 }
 
-std::map<std::string, Fault> HostFaults(const System& system) {
-  std::vector<os::Machine*> servers;
-  for (Host* server : system.deployment.servers) servers.push_back(&server->machine);
-  if (scenario().cache_group()) {
-    for (Host* node : system.deployment.cache_nodes) servers.push_back(&node->machine);
-    for (Host* mount : system.mounts) servers.push_back(&mount->machine);
+// A partition separates its target from servers and cache nodes, and if `cuts_mounts`, also from mounts.
+std::map<std::string, Fault> HostFaults(const System& system, bool cuts_mounts) {
+  std::vector<os::Machine*> others;
+  for (Host* server : system.deployment.servers) others.push_back(&server->machine);
+  for (Host* node : system.deployment.cache_nodes) others.push_back(&node->machine);
+  if (cuts_mounts) {
+    for (Host* mount : system.mounts) others.push_back(&mount->machine);
   }
   return {
       {"kill", [](Host& host, Duration time) { host.Kill(time / 10); }},
       {"power", [](Host& host, Duration time) { host.FailPower(time); }},
       {"pause", [](Host& host, Duration time) { host.process().Pause(time); }},
-      {"partition", [servers](Host& host, Duration time) { Partition(host.machine, servers, time); }},
+      {"partition", [others](Host& host, Duration time) { Partition(host.machine, others, time); }},
       {"slow_disk", [](Host& host, Duration time) { SetFor<Duration>(time, &host.max_sync_time, 500ms); }},
       {"disk_error",
        [](Host& host, Duration time) {
@@ -179,7 +180,8 @@ class Faults {
     const auto add = [this](const std::string& name, const Fault& fault) {
       Add(name, [this] { return DisturbMount(); }, fault, /*disturbs_mount=*/true);
     };
-    for (const auto& [name, fault] : HostFaults(system_)) add("mount_" + name, fault);
+    for (const auto& [name, fault] : HostFaults(system_, /*cuts_mounts=*/scenario().cache_group()))
+      add("mount_" + name, fault);
     add("mount_no_store", [this](Host& host, Duration time) {
       const auto cut = host.machine.cut_to.insert(DataStore::Get().machine.address);
       static_cast<Mount&>(host).ResumePrograms();
@@ -256,7 +258,9 @@ class Faults {
   // These disturb no mount, because calls must wait for the servers and lose nothing.
   void AddServerFaults() {
     const auto pick = [&servers = system_.deployment.servers] { return servers[os::Below(servers.size())]; };
-    for (const auto& [name, fault] : HostFaults(system_)) Add("server_" + name, pick, fault);
+    // A leader may fence a mount that cannot reach it, so a cut between them counts as a fault of the mount.
+    for (const auto& [name, fault] : HostFaults(system_, /*cuts_mounts=*/false))
+      Add("server_" + name, pick, fault);
     Add("server_restart", pick, [](Host& host, Duration) { host.RequestStop(); });
     Add("blackout", pick, [this](Host&, Duration time) {
       for (Host* server : system_.deployment.servers) server->FailPower(os::Between(time / 2, time));
@@ -274,7 +278,8 @@ class Faults {
   // These occur even in calm runs, because no call may fail for them.
   void AddCacheNodeFaults() {
     const auto pick = [&nodes = system_.deployment.cache_nodes] { return nodes[os::Below(nodes.size())]; };
-    for (const auto& [name, fault] : HostFaults(system_)) Add("cache_" + name, pick, fault);
+    for (const auto& [name, fault] : HostFaults(system_, /*cuts_mounts=*/true))
+      Add("cache_" + name, pick, fault);
     Add("cache_restart", pick, [](Host& host, Duration) { host.RequestStop(); });
     Add("cache_replaced", pick, [](Host& host, Duration time) {
       host.before_start = [&host] { host.Erase("/cache"); };
