@@ -35,6 +35,8 @@ TEST(SignalsTest, ExitsCleanlyWhicheverThreadReceivesSigterm) {
     ::syscall(SYS_tgkill, pid, thread, SIGTERM);  // May fail if the thread has already exited.
   }
   EXPECT_GT(others, 3u) << "the Go runtime should have started threads";
+  // A thread of the Go runtime may also take the signal of Stop, which ThreadSanitizer then never handles.
+  ::syscall(SYS_tgkill, pid, pid, SIGTERM);
   EXPECT_EQ(servers.Stop(0), 0);
   std::filesystem::remove_all(root);
 }
