@@ -16,7 +16,8 @@
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ tests of the tier "full", and the Python package with Zarr, Dask and other libraries
-#   slow-e2e   the end-to-end tests of that tier, except for those of the next four groups
+#   slow-e2e   the end-to-end tests of that tier, except for those of the next five groups
+#   slow-programs  those of test_programs.py and test_s3.py, which take about as long as the others together
 #   hostile    millions of requests from a hostile tenant
 #   nemesis-long  the longer runs of the nemesis, except for the next one
 #   nemesis-hour  an hour of random faults in a cluster with all features
@@ -35,8 +36,8 @@
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
-all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow slow-e2e hostile
-            fuzz asan tsan debug portable kernels nemesis-long nemesis-hour checker-hour)
+all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow slow-e2e
+            slow-programs hostile fuzz asan tsan debug portable kernels nemesis-long nemesis-hour checker-hour)
 if [ "${1:-}" = --list ]; then echo "${all_groups[*]}"; exit; fi
 
 jobs=${JOBS:-$(nproc)}
@@ -186,8 +187,10 @@ run_group() {
       tests=test/e2e/python run_pytest -m full -n 0
       ;;
     slow-e2e)
-      build "$default" object_test && run_pytest -m "full and not nemesis and not checker" -k "not hostile_tenant" -n 0
+      build "$default" object_test &&
+        run_pytest -m "full and not nemesis and not checker" -k "not (hostile_tenant or test_programs.py or test_s3.py)" -n 0
       ;;
+    slow-programs) build "$default" object_test && run_pytest -m full -k "test_programs.py or test_s3.py" -n 0 ;;
     hostile) build "$default" hostile_tenant && run_pytest -m full -k hostile_tenant -n 0 ;;
     nemesis-long) run_pytest -m "nemesis and full" -k "not one-hour" -n 0 ;;
     nemesis-hour) run_pytest -m "nemesis and full" -k one-hour -n 0 -rP ;;
