@@ -5,7 +5,7 @@ add_link_options(-fsanitize=${CURVEFS_SANITIZE})
 if(CURVEFS_SANITIZE MATCHES thread)
   set(runtime tsan)
   add_compile_definitions(CURVEFS_TSAN)
-  # This macro adds members to protobuf's map fields, whose layout would then differ from that in Debian's library.
+  # With __SANITIZE_THREAD__, protobuf's map fields have more members than they have in Debian's compiled library.
   add_compile_options(-U__SANITIZE_THREAD__)
 else()
   set(runtime asan)

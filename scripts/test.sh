@@ -17,7 +17,7 @@
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ tests of the tier "full", and the Python package with Zarr, Dask and other libraries
 #   slow-e2e   the end-to-end tests of that tier, except for those of the next five groups
-#   slow-programs  those of test_programs.py and test_s3.py, which take about as long as the others together
+#   slow-programs  the tests of that tier in test_programs.py and test_s3.py
 #   hostile    millions of requests from a hostile tenant
 #   nemesis-long  the longer runs of the nemesis, except for the next one
 #   nemesis-hour  an hour of random faults in a cluster with all features
