@@ -230,8 +230,8 @@ class Nemesis:
         self.cluster = Cluster(box, self._disk.path / "cluster").up(*["--tls"] * all_features)
         self._small_disks = {}  # a tmpfs for each process whose disk can fill up
         for name in ("metaserver3", "etcd3"):
-            # The state grows for as long as the load runs, and exists twice during a checkpoint.
-            self._move_to_small_disk(name, SMALL_DISK_MIB + seconds // 5)
+            # A long run needs room for the whole Raft log and two checkpoints of a growing state (docs/servers.md).
+            self._move_to_small_disk(name, SMALL_DISK_MIB + min(seconds, 1800))
         self.s3 = start_test_server(box, "--slow-down", 0.01, "--reset", 0.01) if use_s3 else None
         self.cluster.wait_until_healthy()
         options = ["--partitions", partitions, *(self.s3.options if use_s3 else [])]
