@@ -70,7 +70,7 @@ def plan():
 
 
 class Report:
-    """The attempts of all steps for one commit, and the names of the tests that failed or were skipped."""
+    """The attempts of all steps for one commit, and the tests that failed or were skipped."""
 
     def __init__(self, commit, steps):
         self._commit, self._steps, path = commit, steps, pathlib.Path(REPORT)
@@ -125,17 +125,21 @@ def build_artifacts(commit):
 
 
 def run_step(step, command, tarball):
-    """Returns the attempt, and the lines of its log that name a failed or a skipped test."""
+    """Returns the attempt, and the lines of its log that name a skipped test or describe a failure."""
     log, start = pathlib.Path(f"build/release-check/{step}.{time.strftime('%Y%m%d-%H%M%S')}.log"), time.monotonic()
     print(f"== {step}: see {log}", flush=True)
     with open(log, "wb") as file:
         code = subprocess.run(["bash", "-c", command], stdin=subprocess.DEVNULL, stdout=file, stderr=file, check=False).returncode
-    lines = [line.strip().replace(f"{os.getcwd()}/", "") for line in log.read_text(errors="replace").splitlines()
+    text = re.sub(r"(?m)^(FAILED: .*)\n +", r"\1: ", log.read_text(errors="replace"))  # The message follows the name.
+    lines = [line.strip().replace(f"{os.getcwd()}/", "") for line in text.splitlines()
              if line.strip() and not re.match(r"make(\[\d+\])?: ", line)]
     attempt = Attempt(step, "passed" if code == 0 else "failed", "".join(lines[-1:]).replace("|", "/")[:200] or "no output",
                       str(datetime.date.today()), f"{(time.monotonic() - start) / 60:.0f}",
                       hashlib.sha256(tarball.read_bytes()).hexdigest()[:8])
-    return attempt, [line[:300] for line in lines if re.match(r"(FAILED|SKIPPED): |\S*simulate \d+ .*# ", line)]
+    details = r"(FAILED|SKIPPED): |\S*simulate \d+ .*# "
+    if code != 0:  # The log stays on this machine, so the report also needs the seed and the line of the assertion.
+        details += r"|repeat .* with --seed |\S+\.py:\d+:( \w+)?$"
+    return attempt, [line[:2000] for line in lines if re.match(details, line)]
 
 
 def main():

@@ -12,7 +12,8 @@ STAND_INS = {
     "scripts/version.sh": "echo 1.0",
     "scripts/test.sh": """[ $1 != --list ] || exec echo first second
         echo $1 $PRESET >>../calls
-        [ ! -e ../break-$1 ] || { echo FAILED: Suite.Case; echo 0 passed, 1 failed; exit 1; }
+        echo repeat the same sequence of faults with --seed $1
+        [ ! -e ../break-$1 ] || { cat ../break-$1; exit 1; }
         [ ! -e ../commit-$1 ] || { date >source; git add source; git commit -qm meanwhile; }
         [ ! -e ../overlap-$1 ] || scripts/release_check.py second
         echo 1 passed, 0 failed""",
@@ -49,13 +50,16 @@ def check(box, repository, *steps, **options):
 
 
 def test_run_continues_on_another_machine_and_retains_failures(box, repository):
-    box.write("break-second", "")
+    box.write("break-second", "test/e2e/test_a.py:7: AssertionError\nFAILED: Suite.Case\n    assert 3 < 2\n0 passed, 1 failed\n")
     assert check(box, repository, code=1, says="Incomplete.*second") == ["first x86_64", "second x86_64"]
     (box / "break-second").unlink()
     box.shell("git add .; git commit -qm results; rm -r build", cwd=repository)
     assert check(box, repository, says="Complete.*Failed attempts: 1") == ["second x86_64"]
     report = (repository / REPORT).read_text()
-    assert "| second | failed |" in report and "| second | passed |" in report and "FAILED: Suite.Case" in report
+    assert "| second | failed |" in report and "| second | passed |" in report
+    assert [line for line in report.splitlines() if line.startswith("- ")] == [
+        "- second: `repeat the same sequence of faults with --seed second`", "- second: `test/e2e/test_a.py:7: AssertionError`",
+        "- second: `FAILED: Suite.Case: assert 3 < 2`"]
     assert report.count("| simulator-") == 8 and check(box, repository) == []
 
 
