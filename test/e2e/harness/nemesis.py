@@ -231,6 +231,7 @@ class Nemesis:
         self._small_disks = {}  # a tmpfs for each process whose disk can fill up
         for name in ("metaserver3", "etcd3"):
             # A long run needs room for the whole Raft log and two checkpoints of a growing state (docs/servers.md).
+            # The cap limits the memory that the tmpfs takes when a fault fills it.
             self._move_to_small_disk(name, SMALL_DISK_MIB + min(seconds, 1800))
         self.s3 = start_test_server(box, "--slow-down", 0.01, "--reset", 0.01) if use_s3 else None
         self.cluster.wait_until_healthy()
