@@ -16,7 +16,8 @@
 #   asan-ci    clang's lock analysis, and a part of asan: the simulator and the client's quick tests
 #   debug      all unit tests, with each file compiled separately, which detects missing includes
 #   slow       the C++ tests of the tier "full", and the Python package with Zarr, Dask and other libraries
-#   slow-e2e   the end-to-end tests of that tier, except for those of the next five groups
+#   slow-e2e   the end-to-end tests of that tier, except for those of the next six groups
+#   slow-sharing   the tests of that tier for coherence, locks and delegations
 #   slow-programs  the tests of that tier in test_programs.py and test_s3.py
 #   hostile    millions of requests from a hostile tenant
 #   nemesis-long  the longer runs of the nemesis, except for the next one
@@ -37,7 +38,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
 all_groups=(lint site unit e2e python long nemesis checker soak upgrade package kubernetes gateways slow slow-e2e
-            slow-programs hostile fuzz asan tsan debug portable kernels nemesis-long nemesis-hour checker-hour)
+            slow-sharing slow-programs hostile fuzz asan tsan debug portable kernels nemesis-long nemesis-hour
+            checker-hour)
 if [ "${1:-}" = --list ]; then echo "${all_groups[*]}"; exit; fi
 
 jobs=${JOBS:-$(nproc)}
@@ -58,6 +60,8 @@ client_tests=(data client vfs fuse fs library setup mount)
 
 [ $# -gt 0 ] || set -- unit e2e python
 markers="not (full or nemesis or checker or kubernetes or gateways or package or upgrade)"
+sharing_tests="test_coherence.py or test_kernel_caches.py or test_locks.py or test_delegations.py or test_shared_files.py"
+program_tests="test_programs.py or test_s3.py"
 
 # check NAME COMMAND...: runs a command that counts as one test.
 check() {
@@ -188,9 +192,10 @@ run_group() {
       ;;
     slow-e2e)
       build "$default" object_test &&
-        run_pytest -m "full and not nemesis and not checker" -k "not (hostile_tenant or test_programs.py or test_s3.py)" -n 0
+        run_pytest -m "full and not nemesis and not checker" -k "not (hostile_tenant or $sharing_tests or $program_tests)" -n 0
       ;;
-    slow-programs) build "$default" object_test && run_pytest -m full -k "test_programs.py or test_s3.py" -n 0 ;;
+    slow-sharing) run_pytest -m full -k "$sharing_tests" -n 0 ;;
+    slow-programs) build "$default" object_test && run_pytest -m full -k "$program_tests" -n 0 ;;
     hostile) build "$default" hostile_tenant && run_pytest -m full -k hostile_tenant -n 0 ;;
     nemesis-long) run_pytest -m "nemesis and full" -k "not one-hour" -n 0 ;;
     nemesis-hour) run_pytest -m "nemesis and full" -k one-hour -n 0 -rP ;;
