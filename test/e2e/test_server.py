@@ -13,7 +13,7 @@ import pytest
 from harness import system
 from harness.hosts import QUICK, Host, Site
 from harness.s3 import SECRET_KEY
-from harness.sandbox import ANY_FAILURE
+from harness.sandbox import ANY_FAILURE, join_all
 from harness.util import DEADLINE, USAGE_ERROR, require_programs, retry, wait_until, write_synced
 from harness.workloads import Workload
 
@@ -245,6 +245,21 @@ def test_rotation_ends_the_access_of_an_administrator(box, site):
     for command in ["copyset", "list", "--server", address], ["server", "invite"]:
         box.curvefs(*command, "--timeout", "2s", env=remote, code=ANY_FAILURE)
     writer.verify(site.client(invitation, "sleeper").mount() / "load")
+
+
+@pytest.mark.long
+def test_invitation_works_although_the_mds_is_late_with_a_new_authority(box, site):
+    site.create_fs("home")
+    admin, = site.add_hosts(1)
+    old = (admin.dir / "tls/ca.pem").read_text()
+    supervisors = [pid for pid in site.first.pids() if system.read_proc(pid, "comm") == b"curvefs\n"]
+    with system.frozen(*supervisors):  # They write the certificate of the only MDS.
+        admin.curvefs("server", "rotate", "--wait", "1s", code=ANY_FAILURE)
+        wait_until(lambda: (admin.dir / "tls/ca.pem").read_text() != old, "the other host has the new authority")
+        users = [box.fork(lambda: site.new_host().join(admin.json("server", "invite")["invitation"]).name),
+                 box.fork(lambda: site.client(admin.json("fs", "invite", "home")["invitation"]).mount().umount())]
+        time.sleep(8)  # A client rejects a server of another authority after five seconds.
+    join_all(users)
 
 
 @pytest.mark.long

@@ -22,10 +22,27 @@
 namespace curvefs::client {
 namespace {
 
-constexpr std::string_view kInvitationScheme = "curvefs://", kSecretPrefix = "cfs_";
+constexpr std::string_view kInvitationScheme = "curvefs://", kSecretPrefix = "cfs_", kPemBegin = "-----BEGIN";
 constexpr size_t kHashBytes = 32, kMaxInvitationBytes = 4096;
 constexpr char kSingleUseFlag = 4;  // In the first byte of the credential, whose lower bits are the kind.
 constexpr char kEnrollmentFile[] = "/enrollment", kEnrolledTokenFile[] = "/token";
+
+// Waits until the MDS leader has a certificate from the invitation's authority. Each host adopts a new
+// authority at its own pace, and the holder of the invitation would reject a leader that is late.
+Status AwaitAuthority(const Invitation& invitation) {
+  constexpr Duration kTimeout = std::chrono::seconds(30);
+  ASSIGN_OR_RETURN(const auto servers, ParseMdsList(invitation.servers));
+  ASSIGN_OR_RETURN(
+      const auto mds,
+      MdsClient::Create(
+          {.servers = servers, .timeout = kTimeout, .silence = kTimeout, .authority = invitation.authority}));
+  // The leader refuses an empty request, but only after a successful handshake.
+  const auto reply = mds->Call<proto::EnrollResponse>("MembershipService/Enroll", proto::EnrollRequest());
+  if (reply || reply.error() != Code::kUnavailable) return {};
+  return {Code::kUnavailable,
+          "the authority is being replaced, and the MDS does not use the new one yet; "
+          "see 'curvefs status', and try again"};
+}
 
 // Where the usual place is read-only, as in some containers, the credentials last only as long as /tmp.
 Result<std::string> MakeCredentialsDirectory(const std::string& name) {
@@ -116,8 +133,11 @@ Result<Invitation> NewInvitation(MdsClient& mds, const net::TlsFiles& tls) {
     return Fail(Code::kNotSupported,
                 "invitations need TLS; create a cluster with 'curvefs cluster up --tls'");
   ASSIGN_OR_RETURN(const std::string roots, Disk::Posix().ReadWholeFile(tls.ca));
-  return Invitation{.authority = net::Authority::FingerprintOf(roots),
-                    .servers = absl::StrJoin(addresses, ",")};
+  const Invitation invitation{.authority = net::Authority::FingerprintOf(roots),
+                              .servers = absl::StrJoin(addresses, ",")};
+  const bool rotating = roots.find(kPemBegin) != roots.rfind(kPemBegin);
+  if (rotating) RETURN_IF_ERROR(AwaitAuthority(invitation));
+  return invitation;
 }
 
 bool IsInvitationSource(const std::string& source) {
