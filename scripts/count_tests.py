@@ -10,6 +10,7 @@ failed or none ran.
 import glob
 import json
 import os
+import re
 import sys
 import textwrap
 import xml.etree.ElementTree as xml
@@ -83,7 +84,9 @@ def count_pytest(directory):
         name = f"{case.get('classname')}::{case.get('name')}"
         if problems := case.findall("failure") + case.findall("error"):
             # The end of a long log is often all that a reader gets.
-            failed.append(f"{name}\n    {textwrap.shorten(problems[0].get('message', ''), 1500)}")
+            # pytest puts only the first line into the attribute, and marks all lines in the text with "E".
+            message = " ".join(re.findall(r"(?m)^E (.*)", problems[0].text or "")) or problems[0].get("message", "")
+            failed.append(f"{name}\n    {textwrap.shorten(message, 1500)}")
         elif case.find("skipped") is not None:
             skipped.append(f"{name} ({case.find('skipped').get('message')})")
         else:
