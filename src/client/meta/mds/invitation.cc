@@ -135,6 +135,7 @@ Result<Invitation> NewInvitation(MdsClient& mds, const net::TlsFiles& tls) {
   ASSIGN_OR_RETURN(const std::string roots, Disk::Posix().ReadWholeFile(tls.ca));
   const Invitation invitation{.authority = net::Authority::FingerprintOf(roots),
                               .servers = absl::StrJoin(addresses, ",")};
+  // The file has more than one root only while the authority is being replaced.
   const bool rotating = roots.find(kPemBegin) != roots.rfind(kPemBegin);
   if (rotating) RETURN_IF_ERROR(AwaitAuthority(invitation));
   return invitation;

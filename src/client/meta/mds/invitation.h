@@ -36,8 +36,8 @@ struct Invitation {
 class MdsClient;
 // Returns an invitation with the addresses and the authority of the cluster, to which the caller adds the
 // secret. Returns kNotSupported if the cluster has no TLS, or if its servers are run separately. While the
-// authority is being replaced, waits up to 30 seconds for the MDS to use the new one, and then returns
-// kUnavailable.
+// authority is being replaced, waits up to 30 seconds for the MDS to use the new one, and returns
+// kUnavailable if it does not.
 Result<Invitation> NewInvitation(MdsClient& mds, const net::TlsFiles& tls);
 
 // Returns true if `source` is an invitation or a regular file. The source of a mount is otherwise a URL or a
