@@ -89,6 +89,30 @@ def test_exactly_one_mount_claims_a_job(box, metaservers, pids, scale):
     assert [job for job, claims in enumerate(zip(first, second)) if sum(claims) != 1] == []
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("layout", ["four-mounts"])
+def test_every_exchange_of_a_file_with_a_hard_link_takes_effect(box, views, scale):
+    """A file that other mounts move back and forth must not be mistaken for two links, which the kernel leaves alone."""
+    def exchange(view):
+        done = 0
+        for _ in range(10):
+            try:
+                system.exchange(view / "a", view / "b")
+                done += 1
+            except OSError as error:
+                assert error.errno == errno.ESTALE
+        return done
+
+    contents = ["a", "b"]
+    for name in contents:
+        (views[0] / name).write_text(name)
+        os.link(views[0] / name, views[0] / f"{name}.link")
+    for _ in range(scale(20, 500)):
+        if sum(join_all([box.fork(exchange, view) for view in views])) % 2:
+            contents.reverse()
+        assert [(views[0] / name).read_text() for name in "ab"] == contents
+
+
 @pytest.mark.parametrize("layout", ["sync-metadata"])
 @pytest.mark.parametrize("interruption", [long("freeze"), long("crash")])
 def test_rename_fails_if_the_job_is_claimed_between_its_lookups(box, mounts, views, interruption):

@@ -1,5 +1,7 @@
 #include "client/fuse/kernel_names.h"
 
+#include <absl/hash/hash.h>
+
 #include <algorithm>
 #include <thread>
 
@@ -11,6 +13,11 @@ namespace {
 // Abseil's own string_view is not the standard one in every build.
 absl::string_view AsKey(std::string_view name) {
   return {name.data(), name.size()};
+}
+
+// Returns the key of a name in an InvalidationLog. The empty name stands for all names of the directory.
+InodeId LogKeyOf(InodeId dir, std::string_view name) {
+  return InodeId(absl::HashOf(dir, AsKey(name)));
 }
 
 }  // namespace
@@ -62,6 +69,12 @@ Duration KernelNames::GrantTtl(uint64_t begun, InodeId dir, std::string_view nam
   return time;
 }
 
+bool KernelNames::RecalledSince(uint64_t begun, InodeId dir, std::string_view name) {
+  const MutexLock lock(mu_);
+  return invalidations_.InvalidatedSince(begun, LogKeyOf(dir, name)) ||
+         invalidations_.InvalidatedSince(begun, LogKeyOf(dir, ""));
+}
+
 bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()> done) {
   const SteadyTime now = clock_.Steady();
   const MutexLock lock(mu_);
@@ -71,6 +84,7 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
   SteadyTime last_grant{};
   for (const InodeId dir : recall.directories) {
     invalidations_.Add(dir);
+    invalidations_.Add(LogKeyOf(dir, ""));
     const auto found = directories_.find(dir);
     if (found == directories_.end() || found->second.last_expiry < now) continue;
     must_expire |= !can_expire_;
@@ -81,6 +95,7 @@ bool KernelNames::Recall(const client::NameRecall& recall, std::function<void()>
   }
   for (const auto& [dir, name] : recall.names) {
     invalidations_.Add(dir);
+    invalidations_.Add(LogKeyOf(dir, name));
     const auto found = directories_.find(dir);
     if (found == directories_.end()) continue;
     const bool cached = Find(dir, name).expiry >= now;

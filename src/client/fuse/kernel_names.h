@@ -44,6 +44,8 @@ class KernelNames {
   // Returns how long the kernel may cache the name. `begun` is the request's result of Begin(), and `hold` is
   // the result of KernelCache::NameTtl().
   Duration GrantTtl(uint64_t begun, InodeId dir, std::string_view name, InodeId inode, Duration hold);
+  // Returns whether the name may have been recalled since Begin() returned `begun`.
+  bool RecalledSince(uint64_t begun, InodeId dir, std::string_view name);
   // Returns the inode of a dentry that the kernel may use without a lookup.
   std::optional<InodeId> FindCached(InodeId dir, std::string_view name);
 

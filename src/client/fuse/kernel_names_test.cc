@@ -71,6 +71,17 @@ TEST_F(KernelNamesTest, GrantsLeaseMinusMargin) {
   EXPECT_EQ(Grant(kOtherDir, "d"), 0ms);
 }
 
+TEST_F(KernelNamesTest, RemembersRecallsOfANameOfItsDirectoryAndOfEverything) {
+  for (const client::NameRecall& recall : {client::NameRecall{.names = {{kDir, "a"}}},
+                                           client::NameRecall{.directories = {kDir}},
+                                           {.all = true}}) {
+    const uint64_t begun = names_.Begin();
+    EXPECT_FALSE(names_.RecalledSince(begun, kDir, "a"));
+    EXPECT_TRUE(Recall(recall));
+    EXPECT_TRUE(names_.RecalledSince(begun, kDir, "a"));
+  }
+}
+
 TEST_F(KernelNamesTest, InvalidatesOnlyCachedNamesBeforeAcknowledging) {
   Grant(kDir, "expired");
   clock_.Advance(401ms);

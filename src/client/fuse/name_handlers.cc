@@ -30,6 +30,22 @@ void NameHandlers::NoteDirectoryDentry(const Exchange& x, const meta::Inode& ino
   inode.is_dir() ? aliases_.NoteLookup(inode.id, parent, name) : aliases_.NoteNoDirectory(parent, name);
 }
 
+// Two lookups alone prove nothing, because other mounts may move the file back and forth. The mount must hold
+// a lease on the first name while it looks up the second one.
+bool NameHandlers::AreHardLinks(const Exchange& x, InodeId file, Name leased, Name other) {
+  const auto finds_file = [&](Name name) {
+    const Result<vfs::Entry> found = vfs_.Lookup(x.request.caller, name.dir, name.name);
+    if (found) vfs_.Forget(found->inode.id, 1);
+    return found && found->inode.id == file;
+  };
+  if (!finds_file(leased)) return false;
+  const uint64_t begun = replier_.names().Begin();
+  const SteadyTime start = Clock::System().Steady();
+  const Duration lease = vfs_.kernel_cache().NameTtl(leased.dir, leased.name, file);
+  return lease > Duration() && finds_file(other) && Clock::System().Steady() - start < lease &&
+         !replier_.names().RecalledSince(begun, leased.dir, leased.name);
+}
+
 bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history,
                                       const vfs::Entry& entry, std::string_view name) {
   const meta::Inode& inode = entry.inode;
@@ -41,13 +57,12 @@ bool NameHandlers::ReplyTemporaryNode(const Exchange& x, const RenameGuard::Hist
       (inode.is_dir() ? aliases_.WasRenamed(inode.id, options_.ToKernelInode(dir), name)
                       : inode.is_file() && InvalidateAttributes(x.reply.fd(), inode.id)))
     renames.NoteUnknownName(history, inode.id, dir);
-  const auto still_names = [&](InodeId other_dir, std::string_view other_name) {
-    const Result<vfs::Entry> other = vfs_.Lookup(x.request.caller, other_dir, other_name);
-    if (other) vfs_.Forget(other->inode.id, 1);
-    return other && other->inode.id == inode.id;
+  const auto is_hard_link = [&](InodeId other_dir, std::string_view other_name) {
+    return AreHardLinks(x, inode.id, {other_dir, other_name}, {dir, name}) ||
+           AreHardLinks(x, inode.id, {dir, name}, {other_dir, other_name});
   };
   const std::optional<InodeId> node =
-      renames.Substitute(history, inode, dir, name, x.request.caller.pid, still_names);
+      renames.Substitute(history, inode, dir, name, x.request.caller.pid, is_hard_link);
   if (!node) return false;
   vfs_.Forget(inode.id, 1);
   // The kernel's dentry gets the temporary node.

@@ -34,7 +34,14 @@ class NameHandlers {
   void Stop() { aliases_.Stop(); }
 
  private:
+  struct Name {
+    InodeId dir;
+    std::string_view name;
+  };
+
   void ReplyEntry(const Exchange& x, Result<vfs::Entry> entry, std::string_view name);
+  // Returns true only if both names have referred to `file` at the same instant.
+  bool AreHardLinks(const Exchange& x, InodeId file, Name leased, Name other);
   // Returns false if the lookup does not need a temporary node; see rename_guard.h.
   bool ReplyTemporaryNode(const Exchange& x, const RenameGuard::History& history, const vfs::Entry& entry,
                           std::string_view name);

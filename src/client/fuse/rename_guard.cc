@@ -108,7 +108,7 @@ RenameGuard::History RenameGuard::BeginLookup() {
 
 std::optional<InodeId> RenameGuard::Substitute(
     const History& history, const meta::Inode& found, InodeId dir, std::string_view name, uint32_t thread,
-    const std::function<bool(InodeId, std::string_view)>& still_names) {
+    const std::function<bool(InodeId, std::string_view)>& is_hard_link) {
   struct Earlier {
     Use use;
     bool any_thread;
@@ -131,8 +131,9 @@ std::optional<InodeId> RenameGuard::Substitute(
   }
   if (!earlier.empty() && !found.is_dir() && found.nlink > 1) {
     lock.Unlock();
-    std::erase_if(
-        earlier, [&](const Earlier& e) { return !e.use.name.empty() && still_names(e.use.dir, e.use.name); });
+    std::erase_if(earlier, [&](const Earlier& e) {
+      return !e.use.name.empty() && is_hard_link(e.use.dir, e.use.name);
+    });
     lock.Lock();
   }
   if (earlier.empty()) return std::nullopt;

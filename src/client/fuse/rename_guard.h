@@ -55,11 +55,12 @@ class RenameGuard {
   void NoteRecalled(InodeId dir, std::string_view name);
 
   History BeginLookup();
-  // Returns the temporary node to reply with, or nullopt. It has one reference. `still_names` returns whether
-  // a name refers to the inode; it is called only for hard links, and without a lock.
+  // Returns the temporary node to reply with, or nullopt. It has one reference. `is_hard_link` returns
+  // whether an earlier name and `name` refer to the inode at the same instant. It is called only for a file
+  // with several names, and without a lock.
   std::optional<InodeId> Substitute(const History& history, const meta::Inode& found, InodeId dir,
                                     std::string_view name, uint32_t thread,
-                                    const std::function<bool(InodeId, std::string_view)>& still_names);
+                                    const std::function<bool(InodeId, std::string_view)>& is_hard_link);
 
   static constexpr bool IsTemporary(InodeId node) {
     return vfs::IsVirtualInode(node) && (node.value & kTemporaryBit) != 0;

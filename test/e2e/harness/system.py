@@ -171,7 +171,8 @@ def detach(path):
 def exchange(first, second):
     """Swaps two names atomically."""
     at_cwd, rename_exchange = -100, 2
-    assert _libc.renameat2(at_cwd, os.fsencode(first), at_cwd, os.fsencode(second), rename_exchange) == 0, ctypes.get_errno()
+    if _libc.renameat2(at_cwd, os.fsencode(first), at_cwd, os.fsencode(second), rename_exchange) != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), first)
 
 
 def abort_connection(path):
