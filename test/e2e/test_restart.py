@@ -377,6 +377,26 @@ def test_crash_fails_the_descriptors_that_lost_writes(fs):
     assert (fs.mount() / "file").read_bytes() == b"synced again"
 
 
+@pytest.mark.parametrize("chmod", [False, True])
+def test_stat_shows_the_stored_size_of_a_file_that_lost_writes(standalone, old_kernel, chmod):
+    """An old kernel cannot invalidate the name of an open file below an open directory."""
+    mount = standalone.mount(*NO_BACKGROUND_SYNC)
+    (mount / "dir").mkdir()
+    write_synced(mount / "dir/file", b"synced")
+    with opened(mount / "dir", os.O_RDONLY) as directory, opened(mount / "dir/file", os.O_WRONLY) as fd:
+        os.pwrite(fd, b"x" * MIB, 6)
+        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)  # starts the kernel's writeback
+        wait_until(lambda: mount.counter("vfs_bytes_written") > MIB, "the mount process has the data")
+        mount.crash()
+        assert_fails_with_eio(os.fsync, fd)
+        try:
+            if chmod:  # Its reply makes the kernel cache the attributes again.
+                os.chmod("file", 0o600, dir_fd=directory)
+            assert os.stat("file", dir_fd=directory).st_size == 6
+        finally:
+            os.dup2(0, fd)  # closes the file without reporting the error again
+
+
 def test_fsync_through_a_new_descriptor_reports_lost_writes(fs):
     """PostgreSQL's checkpointer opens and syncs the files that other processes have written."""
     mount = fs.mount(*NO_BACKGROUND_SYNC)

@@ -37,6 +37,13 @@ vfs::HandleId HandleUsedBy(const Request& request) {
       request.operation);
 }
 
+// Returns whether the request may have come by path, and lets the kernel use the length that it has cached.
+bool MayExposeOldLength(const Request& request) {
+  if (const auto* get = std::get_if<GetAttr>(&request.operation)) return !get->by_handle;
+  if (const auto* set = std::get_if<SetAttributes>(&request.operation)) return !set->change.by_handle;
+  return IsOneOf<Open>(request);
+}
+
 }  // namespace
 
 void Recovery::Resume(bool crashed) {
@@ -95,7 +102,7 @@ void Recovery::InvalidateAllNames() {
 
 int Recovery::Admit(const Request& request) {
   if (!resumed_) return 0;
-  if (IsOneOf<Open>(request)) {
+  if (MayExposeOldLength(request)) {
     // The kernel resolved the path before the restart. ESTALE makes it look the path up again.
     const MutexLock lock(mu_);
     if (const auto found = generations_.find(request.inode);
