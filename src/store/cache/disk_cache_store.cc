@@ -249,6 +249,29 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
   return Local::kMiss;
 }
 
+DiskCacheStore::Local DiskCacheStore::ReadLocalWhole(const ObjectName& name, uint32_t digest,
+                                                     std::shared_ptr<Buffer>* bytes, Status* result) {
+  const auto read = [&](ObjectStore& store) -> Status {
+    ASSIGN_OR_RETURN(*bytes, store.ReadWhole(name, digest));
+    return {};
+  };
+  return ReadLocal(name, read, result);
+}
+
+// Returns null unless the object is in the fill queue or on a disk. An object leaves the queue after it has
+// reached the disk, so this order cannot miss it.
+std::shared_ptr<Buffer> DiskCacheStore::FindWhole(const ObjectName& name, uint32_t digest) {
+  std::shared_ptr<Buffer> bytes;
+  if (const auto queued = fills_->Find(name, digest)) {
+    bytes = Buffer::Make(TotalSize(*queued));
+    CopyOut(*queued, bytes->data());
+  } else {
+    Status ignored;
+    (void)ReadLocalWhole(name, digest, &bytes, &ignored);
+  }
+  return bytes;
+}
+
 // Reads [0, n) of the object, or all of it if `whole`, from the store. Shares a read in flight that covers
 // this range, so the result may be longer.
 Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, uint32_t digest, uint64_t n,
@@ -274,10 +297,10 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     if (!first) shared = nullptr;  // The read in flight does not match, so this one is not shared.
   }
   Result<std::shared_ptr<Buffer>> result = Fail(Code::kIo);
-  const std::optional<BufferList> queued = fills_->Find(name, digest);
-  if (queued) {
-    result = Buffer::Make(TotalSize(*queued));
-    CopyOut(*queued, (*result)->data());
+  // Another reader may have fetched the object since the caller's miss.
+  const std::shared_ptr<Buffer> cached = FindWhole(name, digest);
+  if (cached) {
+    result = cached;
   } else if (whole) {
     result = inner_->ReadWhole(name, digest);
   } else {
@@ -285,7 +308,7 @@ Result<std::shared_ptr<Buffer>> DiskCacheStore::Fetch(const ObjectName& name, ui
     Status s = inner_->Read(name, digest, 0, bytes->data(), n);
     result = s.ok() ? Result<std::shared_ptr<Buffer>>(std::move(bytes)) : Fail(std::move(s));
   }
-  if (result && !queued) {
+  if (result && !cached) {
     BufferList data{{*result, 0, (*result)->size()}};
     // The digest matches only if the range is the whole object.
     whole = whole || (name.foreign ? n == name.foreign->size : MakeTrailer(data).digest == digest);
@@ -387,11 +410,7 @@ Status DiskCacheStore::Read(const ObjectName& name, uint32_t digest, uint64_t of
 Result<std::shared_ptr<Buffer>> DiskCacheStore::ReadWhole(const ObjectName& name, uint32_t digest) {
   Status s;
   std::shared_ptr<Buffer> bytes;
-  auto read = [&](ObjectStore& store) -> Status {
-    ASSIGN_OR_RETURN(bytes, store.ReadWhole(name, digest));
-    return {};
-  };
-  const Local local = ReadLocal(name, read, &s);
+  const Local local = ReadLocalWhole(name, digest, &bytes, &s);
   if (s.code() == Code::kCorrupt && local == Local::kDone) {  // See Read.
     auto in_store = inner_->ReadWhole(name, digest);
     return in_store ? std::move(in_store) : Fail(std::move(s));

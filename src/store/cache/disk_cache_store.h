@@ -181,6 +181,9 @@ class DiskCacheStore final : public ForwardingStore, public Warmable {
   bool ReserveSpace(uint16_t disk, uint64_t bytes);
   void ReleaseSpace(uint16_t disk, uint64_t bytes, const Status& error);
   Local ReadLocal(const ObjectName& name, const std::function<Status(ObjectStore&)>& read, Status* result);
+  Local ReadLocalWhole(const ObjectName& name, uint32_t digest, std::shared_ptr<Buffer>* bytes,
+                       Status* result);
+  std::shared_ptr<Buffer> FindWhole(const ObjectName& name, uint32_t digest);
   Result<std::shared_ptr<Buffer>> Fetch(const ObjectName& name, uint32_t digest, uint64_t n, bool whole);
   Result<uint32_t> PutPending(const ObjectName& name, const BufferList& data, uint16_t shard);
   ObjectStore* WriteDirectoryOf(const ObjectName& name);

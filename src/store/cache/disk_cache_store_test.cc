@@ -262,22 +262,30 @@ TEST_F(DiskCacheTest, SmallReadCachesObjectOnSecondMiss) {
   EXPECT_TRUE(store_->IsCached(Name(2)));
 }
 
+// The readers of the first object overlap. For the others, a fill can end just after a reader's miss.
 TEST_F(DiskCacheTest, ReadersOfOneObjectShareTheRead) {
+  constexpr uint64_t kObjects = 500, kReaders = 8;  // The fill queue can hold all objects.
   Open();
-  const std::string bytes = Bytes(1 << 20, 1);
-  auto digest = base_->Put(Name(1), One(bytes));
+  const std::string bytes = Bytes(100, 1);
+  uint32_t digest = 0;
+  for (uint64_t id = 1; id <= kObjects; ++id) digest = *base_->Put(Name(id), One(bytes));
+  std::atomic<uint64_t> next = 0;
+  const auto read = [&] {
+    for (uint64_t turn; (turn = next++) < kObjects * kReaders; std::this_thread::yield()) {
+      ObjectName name = Name(1 + turn / kReaders);
+      name.hint.object_bytes = bytes.size();
+      std::string out(bytes.size(), '?');
+      EXPECT_TRUE(turn % 2 ? store_->ReadWhole(name, digest).has_value()
+                           : store_->Read(name, digest, 0, out.data(), out.size()).ok() && out == bytes);
+    }
+  };
   inner_->HoldReads(true);
-  std::vector<std::thread> readers;
-  std::atomic<int> right{0};
-  for (int i = 0; i < 4; ++i) {
-    readers.emplace_back([&] { right += *Read(1, *digest, 0, bytes.size()) == bytes; });
-  }
-  inner_->AwaitBlockedReads(1);
-  while (store_->stats().misses < 4) std::this_thread::yield();
+  std::vector<std::jthread> readers;
+  while (readers.size() < kReaders) readers.emplace_back(read);
+  while (store_->stats().misses < kReaders) std::this_thread::yield();
   inner_->HoldReads(false);
-  for (auto& reader : readers) reader.join();
-  EXPECT_EQ(right, 4);
-  EXPECT_LE(inner_->reads(), 2u) << "one reader may arrive just after the shared read";
+  readers.clear();
+  EXPECT_EQ(inner_->reads(), kObjects);
 }
 
 TEST_F(DiskCacheTest, EvictsLeastRecentlyUsedAcrossRestart) {
