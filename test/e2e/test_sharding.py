@@ -1,5 +1,4 @@
 """Usage, quotas and subtree tokens across partitions, growth under load, and lost partitions."""
-import ctypes
 import errno
 import itertools
 import os
@@ -29,12 +28,6 @@ def spread(parent):
             (parent / f"d{i}").rmdir()
     assert len(names) == 3
     return [names[partition] for partition in sorted(names)]
-
-
-def exchange(first, second):
-    at_fdcwd, rename_exchange = -100, 2
-    if ctypes.CDLL(None, use_errno=True).renameat2(at_fdcwd, bytes(first), at_fdcwd, bytes(second), rename_exchange):
-        raise OSError(ctypes.get_errno(), "renameat2 failed")
 
 
 def usage_of(path):
@@ -109,7 +102,7 @@ def test_moves_cannot_exceed_a_quota(box, sharded_fs):
                 (mount / "free" / source / "big").rename(mount / "q" / target / "big")
             (mount / "q" / target / "small").touch()
             with raises_errno(errno.EDQUOT):
-                exchange(mount / "q" / target / "small", mount / "free" / source / "big")
+                system.exchange(mount / "q" / target / "small", mount / "free" / source / "big")
     for name in spread(mount / "staging"):
         write_synced(mount / "staging" / name / "big", bytes(2048 * KIB))
         with raises_errno(errno.EDQUOT):

@@ -1,7 +1,5 @@
 #include "client/fuse/kernel_names.h"
 
-#include <absl/hash/hash.h>
-
 #include <algorithm>
 #include <thread>
 
@@ -17,7 +15,7 @@ absl::string_view AsKey(std::string_view name) {
 
 // Returns the key of a name in an InvalidationLog. The empty name stands for all names of the directory.
 InodeId LogKeyOf(InodeId dir, std::string_view name) {
-  return InodeId(absl::HashOf(dir, AsKey(name)));
+  return InodeId(std::hash<std::string_view>()(name) + dir.value);
 }
 
 }  // namespace
