@@ -317,6 +317,24 @@ def test_standalone_file_system_becomes_shared(box, site, standalone, s3, store)
     fs.fsck()
 
 
+@pytest.mark.long
+def test_init_continues_after_etcd_was_killed_with_an_empty_log(box, own_network):
+    host = Host(box, 1)
+    host.dir.mkdir(0o700)
+    (host.dir / "server.log").mkdir()  # The command stops before it starts etcd.
+    host.curvefs("server", "init", "--address", host.name, *QUICK, code=ANY_FAILURE)
+    (host.dir / "server.log").rmdir()
+    wal = host.dir / "etcd" / "member" / "wal"
+    for directory in (wal.parent.parent, wal.parent, wal):
+        directory.mkdir(0o700)
+    # What etcd 3.4 had written when it was killed: a checksum, the ids, and an empty snapshot.
+    header = ("040000000000008408041000000000001e00000000000082080110b0b889aa051a1408d29be0af81"
+              "be83947b10aba4efcdaaddedcc7e00000e00000000000082080510bfc7a493011a04080010000000")
+    (wal / f"{0:016}-{0:016}.wal").write_bytes(bytes.fromhex(header).ljust(4096, b"\0"))
+    host.init()
+    host.wait_for(hosts=1, voters=1)
+
+
 @pytest.mark.full
 def test_interrupted_commands_can_be_repeated(box, own_network):
     """Kills each command, and the host that it concerns, after ever longer times."""

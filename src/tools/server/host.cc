@@ -293,7 +293,7 @@ class Agent {
       file_.clear_first_host();
       file_.set_etcd_id(own().etcd_id());
     }
-    ASSIGN_OR_RETURN(const bool has_log, Disk::Posix().Exists(dir_ + "/etcd/member/wal"));
+    ASSIGN_OR_RETURN(const bool has_log, HasEtcdLog(dir_ + "/etcd"));
     file_.set_has_etcd_log(file_.has_etcd_log() || has_log);
     RETURN_IF_ERROR(WriteHostFile(dir_, file_));
     // etcd panics if its log is damaged, or is older than its leader remembers.

@@ -8,8 +8,10 @@
 
 #include "client/meta/mds/mds_client.h"
 #include "client/meta/net/admin_client.h"
+#include "common/base/bytes.h"
 #include "common/base/disk.h"
 #include "common/base/format.h"
+#include "common/base/protowire.h"
 #include "common/config/values.h"
 #include "common/net/grpc/unary_client.h"
 #include "meta/proto/etcd.pb.h"
@@ -17,6 +19,8 @@
 
 namespace curvefs::server {
 namespace {
+
+constexpr char kEtcdWalDir[] = "/member/wal";  // Relative to the data directory.
 
 // Returns an empty string unless etcd is in `programs` or in an absolute directory of PATH.
 std::string FindEtcd(const std::string& programs) {
@@ -75,7 +79,47 @@ ProcessPlan PlanEtcd(const HostPlan& host) {
   return process;
 }
 
+// Returns true if the log ends before its first Raft state. Such a member has neither voted nor acknowledged
+// an entry. The format is that of etcd's package `wal`: each record is a message of walpb/record.proto, after
+// a word with the size in its low 56 bits and the padding in the next three. Zeros follow the last record.
+bool IsEtcdLogUnused(std::string_view bytes) {
+  constexpr uint64_t kMetadataRecord = 1, kStateRecord = 3;
+  bool has_metadata = false;
+  for (size_t at = 0; at + 8 <= bytes.size();) {
+    const uint64_t word = GetLe<uint64_t>(&bytes[at]), size = word << 8 >> 8, padding = word >> 56 & 7;
+    if (word == 0) return has_metadata && bytes.find_first_not_of('\0', at) == bytes.npos;
+    ProtoReader record(bytes.substr(at + 8, size));
+    if (!record.Next() || record.field() != 1 || record.number() == kStateRecord) return false;
+    has_metadata |= record.number() == kMetadataRecord;
+    at += 8 + size + padding;
+  }
+  return false;
+}
+
 }  // namespace
+
+Result<bool> HasEtcdLog(const std::string& data_dir) {
+  // etcd or the supervisor may be renaming the directory.
+  constexpr char kFirstSegment[] = "0000000000000000-0000000000000000.wal";
+  const auto names = Disk::Posix().List(data_dir + kEtcdWalDir);
+  if (!names) return names.error() == Code::kNotFound ? Result<bool>(false) : Fail(names.error());
+  if (std::ranges::any_of(*names,
+                          [&](const auto& name) { return name.ends_with(".wal") && name != kFirstSegment; }))
+    return true;
+  const auto file = Disk::Posix().Open(data_dir + kEtcdWalDir + "/" + kFirstSegment, Disk::Mode::kRead);
+  if (!file) return file.error() == Code::kNotFound ? Result<bool>(false) : Fail(file.error());
+  std::string bytes(64 << 10, '\0');
+  RETURN_IF_ERROR(StatusOnly((*file)->Read(0, bytes.data(), bytes.size())));
+  return !IsEtcdLogUnused(bytes);
+}
+
+Status DiscardUnusedEtcdLog(const ProcessPlan& etcd) {
+  const auto option = std::ranges::find(etcd.command, "--data-dir");
+  if (etcd.command.end() - option < 2 || HasEtcdLog(option[1]) != false) return {};
+  // etcd builds a new log under the second name, and empties that directory first.
+  const Status s = Disk::Posix().Rename(option[1] + kEtcdWalDir, option[1] + kEtcdWalDir + ".tmp");
+  return s == Code::kNotFound ? Status() : s;
+}
 
 ProcessPlan HostPlan::Process(ProcessKind kind) const {
   if (kind == ProcessKind::kEtcd) return PlanEtcd(*this);

@@ -63,6 +63,11 @@ Status CheckPortsAreFree(const std::string& host, const std::vector<ProcessPlan>
 // etcd is ready when it serves a read, an MDS when it knows the MDS leader, and a metaserver when it replies.
 // `cluster` is the name that the metaserver has, if any. Blocks for a few seconds at most.
 bool IsReady(const ProcessPlan& process, const net::TlsFiles& tls, const std::string& cluster);
+// Returns whether the etcd member with this data directory has a log. A log that etcd created but was killed
+// before using does not count. A damaged log does.
+Result<bool> HasEtcdLog(const std::string& data_dir);
+// Removes such an unused log of a stopped etcd process. With it, etcd would never learn its own membership.
+Status DiscardUnusedEtcdLog(const ProcessPlan& etcd);
 // Returns the last three lines of a log for an error message.
 std::string DescribeLogTail(const std::string& path);
 

@@ -19,6 +19,7 @@
 #include "common/base/disk.h"
 #include "common/base/format.h"
 #include "common/base/log.h"
+#include "common/base/wording.h"
 #include "common/config/log.h"
 #include "tools/server/control_socket.h"
 
@@ -116,6 +117,9 @@ class Supervisor {
   }
 
   void Start(Child& child) {
+    if (const Status s = child.plan.kind == ProcessKind::kEtcd ? DiscardUnusedEtcdLog(child.plan) : Status();
+        !s.ok())
+      return OnExit(child, "failed to start: " + ErrorText(s));
     std::vector<char*> argv;
     for (std::string& arg : child.plan.command) argv.push_back(arg.data());
     argv.push_back(nullptr);
