@@ -203,15 +203,19 @@ Status DeleteUnneededArchives(const BackupSite& site, const SnapshotCatalog& cat
   std::set<const Archive*> needed;
   for (const uint64_t id : retained)
     std::ranges::copy(FindChain(archives, id), std::inserter(needed, needed.end()));
-  // Deltas go before their bases, so an interruption leaves no backup that seems to be damaged.
+  // Deltas go before their bases, so an interruption leaves no backup that seems to be damaged. The parts go
+  // last, because ListBackups omits an expired backup only while the store has an object of a delta on it.
+  std::vector<store::ObjectName> parts;
   for (const Archive& archive : archives | std::views::reverse) {
     // A merge may be writing a second archive for as long as the backup has its snapshot.
     const bool in_progress =
         !archive.has_manifest() && std::ranges::count(complete, archive.id, &Snapshot::backup_id) > 0;
-    if (archive.id <= newest.backup_id() && !needed.contains(&archive) && !in_progress)
-      RETURN_IF_ERROR(DeleteArchive(site.store, archive));
+    if (archive.id > newest.backup_id() || needed.contains(&archive) || in_progress) continue;
+    if (archive.has_manifest()) RETURN_IF_ERROR(site.store.Delete(archive.objects.front()));
+    parts.insert(parts.end(), archive.objects.begin() + (archive.has_manifest() ? 1 : 0),
+                 archive.objects.end());
   }
-  return {};
+  return parts.empty() ? Status() : site.store.DeleteMany(parts);
 }
 
 // Deletes the archives of a backup that has failed, and releases its snapshot unless the store may have a

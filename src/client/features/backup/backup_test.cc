@@ -317,6 +317,26 @@ TEST_F(BackupTest, RetainsTheBackupsFromBeforeARestoreUntilTheyExpire) {
   }
 }
 
+TEST_F(BackupTest, InterruptedExpiryListsNoExpiredBackupAgain) {
+  RetainOnlyNewest();
+  for (int i = 0; i < 300; ++i) Write(std::to_string(i), "The full archive must outweigh the deltas.");
+  for (int i = 0; i < 6; ++i) BackUpAfter(1min);
+  ASSERT_EQ(ListArchives(store_)->size(), 6u);
+  ASSERT_TRUE(client::UpdateCatalog(client_, [](proto::SnapshotCatalog& catalog) {
+                MutableStatusIn(catalog, 0).set_needs_full(true);
+                return Status();
+              }).ok());
+  client_.now += 1min;
+  const uint64_t full = Create().value();
+  int interruptions = 0;
+  for (store_.deletions_left = 2; !ExpireBackups(site_).ok(); store_.deletions_left = 2) {
+    ASSERT_LT(++interruptions, 10);
+    ASSERT_EQ(WithManifest(), Ids{full});
+  }
+  EXPECT_GE(interruptions, 3);
+  EXPECT_EQ(ListArchives(store_)->size(), 1u);
+}
+
 TEST_F(BackupTest, BecomesFullAfterAnArchiveIsLost) {
   BackUpAfter(1min);
   BackUpAfter(1min);
