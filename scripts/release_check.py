@@ -130,6 +130,8 @@ def run_step(step, command, tarball):
     print(f"== {step}: see {log}", flush=True)
     with open(log, "wb") as file:
         code = subprocess.run(["bash", "-c", command], stdin=subprocess.DEVNULL, stdout=file, stderr=file, check=False).returncode
+    if not log.exists():
+        raise Refusal(f"another run has rebuilt the artifacts during the step {step}, which therefore does not count")
     text = re.sub(r"(?m)^(FAILED: .*)\n +", r"\1: ", log.read_text(errors="replace"))  # The message follows the name.
     lines = [line.strip().replace(f"{os.getcwd()}/", "") for line in text.splitlines()
              if line.strip() and not re.match(r"make(\[\d+\])?: ", line)]

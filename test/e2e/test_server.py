@@ -341,7 +341,7 @@ def test_interrupted_commands_can_be_repeated(box, own_network):
     box.env["CURVEFS_STATE_DIR"] = box / "state"
 
     def interrupt(host, *command, victims):
-        for step in range(100):
+        for step in range(26):  # The last attempt has four minutes.
             process = box.spawn(box.program("curvefs"), "server", *command, env=host.env)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 if process.wait(0.01 * 1.5 ** step) == 0:
