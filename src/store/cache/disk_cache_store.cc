@@ -249,6 +249,7 @@ DiskCacheStore::Local DiskCacheStore::ReadLocal(const ObjectName& name,
   return Local::kMiss;
 }
 
+// Like ReadLocal, but reads the whole object into a new buffer.
 DiskCacheStore::Local DiskCacheStore::ReadLocalWhole(const ObjectName& name, uint32_t digest,
                                                      std::shared_ptr<Buffer>* bytes, Status* result) {
   const auto read = [&](ObjectStore& store) -> Status {
