@@ -134,7 +134,8 @@ def test_any_backup_restores_and_a_damaged_delta_is_detected(box, standalone, s3
 
     for key in created[1]["objects"]:
         intact = backups.objects[key]
-        for damage in lambda: backups.objects.update({key: intact[:-1] + b"?"}), lambda: backups.objects.__delitem__(key):
+        flipped = intact[:-1] + bytes([intact[-1] ^ 1])
+        for damage in lambda: backups.objects.update({key: flipped}), lambda: backups.objects.__delitem__(key):
             damage()
             backups.restore(code=OPERATION_FAILED, says=["cannot be restored", f"--backup {created[0]['id']}"])
         backups.objects[key] = intact
