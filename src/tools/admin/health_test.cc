@@ -172,6 +172,26 @@ TEST_F(HealthTest, OverdueSchedulesMatterOnlyIfFilesHaveChanged) {
   EXPECT_EQ(Summary(), "degraded snapshots");
 }
 
+TEST_F(HealthTest, CopysetWithoutPartitionsHasNoChanges) {
+  proto::FsInfo& fs = *report_.file_systems.add_fs();
+  fs.set_fs_id(4);
+  fs.set_state(proto::FS_INITED);
+  fs.set_mount_num(1);
+  report_.copysets.mutable_copyset(0)->set_fs_id(4);
+  (*report_.copysets.add_copyset() = report_.copysets.copyset(0)).set_copyset_id(8);
+  report_.committed[8] = 10;
+  for (uint32_t id = 1; id <= 3; ++id)
+    (*report_.metaservers.at(id).reply->add_status() = Replica(id)).set_copyset_id(8);
+  proto::FsUsage& usage = *Replica(1).add_file_system();
+  usage.set_fs_id(4);
+  usage.set_backup_interval_s(5);
+  usage.set_backup_age_s(14);
+  usage.set_backup_snapshot_id(7);
+  EXPECT_EQ(Summary(), "degraded backups") << "with version 0.1.0, any mount may have changed files";
+  usage.set_changed_after_snapshot_id(6);
+  EXPECT_EQ(Summary(), "healthy");
+}
+
 TEST(HealthCheck, SummaryStartsWithItsProblems) {
   HealthCheck check{.evidence = "3 of 3 up"};
   check.Add(Severity::kNotice, "", "", "");

@@ -48,12 +48,14 @@ Status CheckUsableAsReplica(proto::BackupSettings settings, const fs::ObjectsOpt
                       fs::ReplicaUrl(settings.replica()))};
 }
 
-// Calls `visit` with what the leader of each of the file system's copysets reports.
+// Calls `visit` with what the leader of each of the file system's copysets reports. It skips a copyset that
+// has no partition yet, whose empty report would look like one of version 0.1.0.
 void ForEachLeaderUsage(const ClusterReport& report, const proto::FsInfo& fs,
                         const std::function<void(const proto::FsUsage&)>& visit) {
   for (const proto::Copyset& copyset : report.copysets.copyset()) {
     const proto::CopysetStatus* leader = HoldsFs(copyset, fs.fs_id()) ? report.FindLeader(copyset) : nullptr;
-    if (leader != nullptr) visit(UsageIn(*leader, fs.fs_id()));
+    if (leader == nullptr) continue;
+    if (const proto::FsUsage& usage = UsageIn(*leader, fs.fs_id()); usage.fs_id() != 0) visit(usage);
   }
 }
 
