@@ -399,6 +399,31 @@ TEST(Mds, ProvisionsPlannedCopysetsAcrossFailover) {
   EXPECT_TRUE(c.Mount("data", "/mnt", "x").has_value());
 }
 
+TEST(Mds, CreatesNoCopysetWhoseRecordIsNotDurable) {
+  Cluster c;
+  FakeMetaservers fake(c.loop_);
+  c.metaservers = &fake;
+  c.Begin(1);
+  c.BuildTopology(3, 1);
+  proto::CreatePartitionRequest more;
+  more.set_fs_id(c.MakeFs("data").value().fs_id());
+  more.add_full(0);
+  more.set_count(3);
+  c.loop_.Advance(5s);
+  const auto before = fake.copysets;
+  const auto records = [&](int mds) { return c.At(mds).state().All<proto::Copyset>().size(); };
+  c.store_.Cut("mds1", true);
+  proto::CreatePartitionResponse added;
+  c.At(1).Mutate(
+      [&](StateTxn& txn, OpContext& context) { return CreatePartition(txn, context, more, &added); },
+      [](const Status&) {});
+  ASSERT_EQ(records(1), 4u);
+  c.Begin(2);
+  c.loop_.Advance(1min);
+  ASSERT_EQ(records(2), 3u);
+  EXPECT_EQ(fake.copysets, before);
+}
+
 TEST(Mds, RefusesToServeStateOfNewerVersion) {
   Cluster c;
   auto writer = c.store_.Connect("writer");

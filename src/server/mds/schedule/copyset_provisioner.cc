@@ -75,21 +75,31 @@ void CopysetProvisioner::ScanPeriodically() {
   loop_.After(kScanInterval, alive_.Guard([this] { ScanPeriodically(); }));
 }
 
+// The record of a plan may not be durable yet. If it were lost, nothing would ever drop what the metaservers
+// have created.
 void CopysetProvisioner::Scan() {
+  const auto when_durable = [this](auto done) {
+    mutate_([](StateTxn&, OpContext&) { return Status(); }, alive_.Guard(std::move(done)));
+  };
   const Plans plans = may_provision_() ? PlansOf(state_) : Plans();
   for (const proto::Copyset& copyset : plans.copysets) {
     if (copysets_.size() >= kMaxConcurrent) break;
-    if (copysets_.insert(copyset.copyset_id()).second) CreateCopyset(copyset);
+    if (!copysets_.insert(copyset.copyset_id()).second) continue;
+    when_durable([this, copyset](const Status& s) {
+      // The copyset may have been deleted or placed elsewhere in the meantime.
+      const proto::Copyset* current = s.ok() ? state_.FindCopyset(copyset.copyset_id()) : nullptr;
+      if (current != nullptr && current->SerializeAsString() == copyset.SerializeAsString())
+        return CreateCopyset(copyset);
+      copysets_.erase(copyset.copyset_id());
+    });
   }
   for (const Plans::Format& format : plans.formats) {
     const std::pair id(format.copyset.copyset_id(), format.fs.fs_id());
     if (!formats_.insert(id).second) continue;
-    // The record may not be durable yet. If it were lost, nothing would ever drop what the copyset has
-    // created.
-    mutate_([](StateTxn&, OpContext&) { return Status(); }, alive_.Guard([this, format, id](const Status& s) {
+    when_durable([this, format, id](const Status& s) {
       const proto::FsInfo* fs = s.ok() ? state_.FindFs(id.second) : nullptr;
       fs != nullptr && fs->state() != proto::FS_DELETING ? Format(format, 0) : (void)formats_.erase(id);
-    }));
+    });
   }
 }
 
