@@ -18,7 +18,8 @@ SOURCES = pathlib.Path(__file__).resolve().parent.parent / "src"
 MEASURED = ("client", "meta", "server")
 # The simulator does not run the code above the Vfs.
 UNSIMULATED = ("client/fuse", "client/mount", "client/library", "client/local_state", "client/options")
-CPU_SECONDS_PER_RUN = 60
+# This stops a run that spins. The longest correct runs need about a minute on a slow machine.
+CPU_SECONDS_PER_RUN = 180
 BUG_LIST = SOURCES.parent / "docs/reference/injected-bugs.md"
 CPU_SECONDS_PER_BUG = 600  # Five minutes on two cores.
 # A choice that none of this many runs has used is probably misspelled.
@@ -40,6 +41,8 @@ def run(command, profiles=None):
     counters |= {f"unused choice: {name}": 1 for name in re.findall(r"no choice named (.*)", result.stderr)}
     if result.returncode == 0:
         return None, counters
+    if result.returncode == -signal.SIGKILL:
+        return f"killed for lack of memory or at the limit of {CPU_SECONDS_PER_RUN} CPU seconds", counters
     violation = re.search(r"^violation .*", result.stdout, re.M)
     return violation[0] if violation else f"exit status {result.returncode}: {result.stderr[-4000:].strip()}", counters
 
