@@ -187,8 +187,6 @@ function(curvefs_test name)
   endif()
   add_executable(${name}_test ${sources})
   target_include_directories(${name}_test PRIVATE ${CMAKE_SOURCE_DIR} ${CMAKE_CURRENT_BINARY_DIR})
-  target_compile_definitions(${name}_test PRIVATE CURVEFS_SOURCE_DIR="${CMAKE_SOURCE_DIR}"
-                             CURVEFS_GOLDEN_DIR="${CMAKE_SOURCE_DIR}/test/support/golden")
   # Optimizing assertions takes longer than running them. The exceptions are tests with large simulations.
   if(name MATCHES "^(data|mds|meta)$")
     target_compile_options(${name}_test PRIVATE ${CURVEFS_LIGHT_OPTIMIZATION})

@@ -3,6 +3,8 @@ file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*.cc)
 list(FILTER sources EXCLUDE REGEX "_main\\.cc$")
 add_library(curvefs_test_support STATIC ${sources})
 target_include_directories(curvefs_test_support PUBLIC ${CMAKE_SOURCE_DIR})
+set_source_files_properties(paths.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
+  COMPILE_DEFINITIONS "CURVEFS_SOURCE_DIR=\"${CMAKE_SOURCE_DIR}\";CURVEFS_BINARY_DIR=\"${CMAKE_BINARY_DIR}\"")
 find_package(OpenSSL REQUIRED)
 target_link_libraries(curvefs_test_support PUBLIC curvefs_base curvefs_meta curvefs_object curvefs_net rocksdb PRIVATE OpenSSL::Crypto)
 # The S3 server as a program, for the end-to-end tests.

@@ -13,22 +13,23 @@
 #include <string_view>
 
 #include "common/base/disk.h"
-
-#ifndef CURVEFS_GOLDEN_DIR
-#error "the test program needs the compile definition CURVEFS_GOLDEN_DIR"
-#endif
+#include "test/support/paths.h"
 
 namespace curvefs::test {
 
+inline std::string GoldenPath(const std::string& name) {
+  return SourcePath("test/support/golden/" + name);
+}
+
 inline std::string ReadGolden(const std::string& name) {
-  auto bytes = Disk::Posix().ReadWholeFile(CURVEFS_GOLDEN_DIR "/" + name);
+  auto bytes = Disk::Posix().ReadWholeFile(GoldenPath(name));
   EXPECT_TRUE(bytes.has_value()) << bytes.error().ToString();
   return bytes.value_or(std::string());
 }
 
 inline testing::AssertionResult MatchesGolden(const std::string& name, std::string_view bytes) {
   if (std::getenv("CURVEFS_UPDATE_GOLDEN") != nullptr) {
-    Status written = Disk::Posix().WriteFileAtomically(CURVEFS_GOLDEN_DIR "/" + name, bytes);
+    Status written = Disk::Posix().WriteFileAtomically(GoldenPath(name), bytes);
     if (!written.ok()) return testing::AssertionFailure() << written.ToString();
   }
   std::string golden = ReadGolden(name);

@@ -8,6 +8,8 @@
 #include <iterator>
 #include <map>
 
+#include "test/support/paths.h"
+
 namespace curvefs::config {
 namespace {
 
@@ -110,7 +112,7 @@ TEST(Config, SuggestsOptionWhenNameIsMistyped) {
 }
 
 TEST(Config, ReferencePageMatchesOptionTables) {
-  std::ifstream file(CURVEFS_SOURCE_DIR "/docs/reference/configuration.md");
+  std::ifstream file(test::SourcePath("docs/reference/configuration.md"));
   std::string page{std::istreambuf_iterator<char>(file), {}};
   EXPECT_EQ(page, ConfigMarkdown()) << "docs/reference/configuration.md is out of date; run 'make docs'";
 }

@@ -6,6 +6,7 @@
 #include <fstream>
 
 #include "common/config/config.h"
+#include "test/support/paths.h"
 
 namespace curvefs::config {
 namespace {
@@ -48,11 +49,11 @@ TEST(ConfigFileTest, FlagsAndEnvironmentOverrideFile) {
 }
 
 TEST(ConfigFileTest, ExampleFilesAreValid) {
-  auto mds = MakeMdsConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/deploy/systemd/mds.toml"}});
+  auto mds = MakeMdsConfig(Nothing, {{"config", test::SourcePath("deploy/systemd/mds.toml")}});
   ASSERT_TRUE(mds) << mds.error().ToString();
   EXPECT_EQ(mds->listen, "10.0.0.1:8300");
   auto metaserver =
-      MakeMetaserverConfig(Nothing, {{"config", CURVEFS_SOURCE_DIR "/deploy/systemd/metaserver.toml"}});
+      MakeMetaserverConfig(Nothing, {{"config", test::SourcePath("deploy/systemd/metaserver.toml")}});
   ASSERT_TRUE(metaserver) << metaserver.error().ToString();
   EXPECT_EQ(metaserver->zone, "rack1");
   EXPECT_FALSE(metaserver->mds.empty()) << "the example must register with the MDS";

@@ -22,8 +22,6 @@ endif()
 
 add_executable(cluster_test cluster_test.cc fsck_test.cc recover_test.cc signals_test.cc tls_test.cc)
 target_link_libraries(cluster_test PRIVATE curvefs_test_cluster curvefs_tools curvefs_test_support GTest::gtest_main)
-target_compile_definitions(cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FILE:curvefs-metaserver>"
-  CURVEFS_PROGRAM="$<TARGET_FILE:curvefs>")
 add_dependencies(cluster_test curvefs-metaserver curvefs)
 add_test(NAME cluster COMMAND cluster_test)
 set_tests_properties(cluster PROPERTIES LABELS long TIMEOUT ${CURVEFS_TEST_TIMEOUT} RUN_SERIAL ON)

@@ -10,6 +10,7 @@
 #include <fstream>
 
 #include "test/integration/cluster/workers.h"
+#include "test/support/paths.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -28,7 +29,7 @@ class ClusterTest : public testing::Test {
   explicit ClusterTest(std::vector<std::string> more = {}) {
     std::vector<std::string> flags = {"--checkpoint-entries", "2000"};
     flags.insert(flags.end(), more.begin(), more.end());
-    cluster = std::make_unique<Cluster>(CURVEFS_METASERVER, root, flags);
+    cluster = std::make_unique<Cluster>(test::ProgramPath("curvefs-metaserver"), root, flags);
   }
   ~ClusterTest() override {
     cluster.reset();
@@ -118,8 +119,9 @@ class ClusterTest : public testing::Test {
       std::vector<std::string> dumps;
       for (size_t i = 0; i < 3; ++i) {
         int code = 0;
-        dumps.push_back(RunProgram(
-            {CURVEFS_METASERVER, "--dump-state", cluster->servers().dir(i), std::to_string(copyset)}, &code));
+        dumps.push_back(RunProgram({test::ProgramPath("curvefs-metaserver"), "--dump-state",
+                                    cluster->servers().dir(i), std::to_string(copyset)},
+                                   &code));
         EXPECT_EQ(code, 0) << dumps.back().substr(0, 2000);
       }
       // The replicas may have stopped at different applied indexes. Those at the same index must be
@@ -223,9 +225,10 @@ TEST_F(RocksClusterTest, LaggingReplicaReceivesCheckpoint) {
   Servers& servers = cluster->servers();
   servers.Kill(1, SIGKILL);
   int code = 0;
-  const std::string refused = RunProgram({CURVEFS_METASERVER, "--dir", servers.dir(1), "--listen",
-                                          "127.0.0.1:0", "--grpc-listen", "off", "--metrics", "off"},
-                                         &code);
+  const std::string refused =
+      RunProgram({test::ProgramPath("curvefs-metaserver"), "--dir", servers.dir(1), "--listen", "127.0.0.1:0",
+                  "--grpc-listen", "off", "--metrics", "off"},
+                 &code);
   EXPECT_NE(code, 0);
   EXPECT_NE(refused.find("was created with the rocksdb engine"), refused.npos) << refused;
   workers.Begin();

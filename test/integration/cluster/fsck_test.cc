@@ -16,6 +16,7 @@
 #include "store/object_store.h"
 #include "test/integration/cluster/cluster.h"
 #include "test/support/memory_object_store.h"
+#include "test/support/paths.h"
 #include "tools/fsck/cluster_state.h"
 #include "tools/gc/gc.h"
 
@@ -87,7 +88,7 @@ class FsckTest : public testing::Test {
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-fsck-" + std::to_string(::getpid()));
   const std::string objects = root + "/objects";
-  std::unique_ptr<Cluster> cluster = std::make_unique<Cluster>(CURVEFS_METASERVER, root);
+  std::unique_ptr<Cluster> cluster = std::make_unique<Cluster>(test::ProgramPath("curvefs-metaserver"), root);
 };
 
 TEST_F(FsckTest, DetectsAndRepairsWrongLinkCount) {

@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "test/integration/cluster/cluster.h"
+#include "test/support/paths.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -52,7 +53,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
     return Call<proto::LookupResponse>("Lookup", request, false);
   }
   std::string Curvefs(std::vector<std::string> args, int* code) {
-    args.insert(args.begin(), CURVEFS_PROGRAM);
+    args.insert(args.begin(), test::ProgramPath("curvefs"));
     return RunProgram(args, code);
   }
   std::string Recover(std::vector<std::string> more, int* code) {
@@ -65,7 +66,7 @@ class RecoverTest : public testing::TestWithParam<const char*> {
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-recover-" + std::to_string(::getpid()));
   std::unique_ptr<Cluster> cluster = std::make_unique<Cluster>(
-      CURVEFS_METASERVER, root, std::vector<std::string>{"--meta-engine", GetParam()});
+      test::ProgramPath("curvefs-metaserver"), root, std::vector<std::string>{"--meta-engine", GetParam()});
 };
 
 TEST_P(RecoverTest, SoleSurvivorServesAndGrowsAgain) {

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "test/integration/cluster/servers.h"
+#include "test/support/paths.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -25,7 +26,7 @@ std::vector<pid_t> ThreadsOf(pid_t pid) {
 TEST(SignalsTest, ExitsCleanlyWhicheverThreadReceivesSigterm) {
   const std::string root =
       std::filesystem::temp_directory_path() / ("curvefs-signals-" + std::to_string(::getpid()));
-  Servers servers(CURVEFS_METASERVER, root, 1);
+  Servers servers(test::ProgramPath("curvefs-metaserver"), root, 1);
   ASSERT_TRUE(servers.Start(0).ok());
   const pid_t pid = servers.pid(0);
   size_t others = 0;

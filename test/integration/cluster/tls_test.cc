@@ -11,6 +11,7 @@
 #include "meta/proto/copyset.pb.h"
 #include "test/integration/cluster/servers.h"
 #include "test/support/certificates.h"
+#include "test/support/paths.h"
 
 namespace curvefs::cluster {
 namespace {
@@ -24,7 +25,7 @@ class TlsTest : public testing::Test {
     other = std::make_unique<test::Authority>(root, "other");
     mine = own->Issue("127.0.0.1");
     foreign = other->Issue("127.0.0.1");
-    servers = std::make_unique<Servers>(CURVEFS_METASERVER, root, 3);
+    servers = std::make_unique<Servers>(test::ProgramPath("curvefs-metaserver"), root, 3);
   }
   ~TlsTest() override {
     servers.reset();
@@ -35,7 +36,7 @@ class TlsTest : public testing::Test {
   }
   std::string Address(size_t i) const { return servers->addresses()[i].ToString(); }
   std::string Copyset(std::vector<std::string> args, const std::vector<std::string>& tls, int* code) {
-    args.insert(args.begin(), {CURVEFS_PROGRAM, "copyset"});
+    args.insert(args.begin(), {test::ProgramPath("curvefs"), "copyset"});
     args.insert(args.end(), tls.begin(), tls.end());
     return RunProgram(args, code);
   }

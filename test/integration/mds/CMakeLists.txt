@@ -1,19 +1,17 @@
 # Tests that run MDS processes against a real etcd cluster.
 add_executable(mds_cluster_test mds_cluster_test.cc processes.cc)
 target_link_libraries(mds_cluster_test PRIVATE curvefs_test_etcd curvefs_proto CurveFS::grpc GTest::gtest_main)
-target_compile_definitions(mds_cluster_test PRIVATE CURVEFS_MDS="$<TARGET_FILE:curvefs-mds>")
+target_compile_definitions(mds_cluster_test PRIVATE CURVEFS_RAFT=$<BOOL:${CURVEFS_RAFT}>)
 add_dependencies(mds_cluster_test curvefs-mds)
 add_test(NAME mds_cluster COMMAND mds_cluster_test)
 # The elections have wall-clock timeouts, so scripts/test.sh does not run these tests beside CPU-bound ones.
 set_tests_properties(mds_cluster PROPERTIES LABELS real TIMEOUT 300)
 if(CURVEFS_RAFT)
-  target_compile_definitions(mds_cluster_test PRIVATE CURVEFS_METASERVER="$<TARGET_FILE:curvefs-metaserver>")
   add_dependencies(mds_cluster_test curvefs-metaserver)
 endif()
 # Ten failover scenarios on a virtual network whose links can be cut. Skipped (exit code 77) without network namespaces.
 add_executable(mds_scenarios_test scenarios_test.cc history.cc network.cc processes.cc witness.cc)
 target_link_libraries(mds_scenarios_test PRIVATE curvefs_test_etcd curvefs_proto CurveFS::grpc GTest::gtest)
-target_compile_definitions(mds_scenarios_test PRIVATE CURVEFS_MDS="$<TARGET_FILE:curvefs-mds>")
 add_dependencies(mds_scenarios_test curvefs-mds)
 add_test(NAME mds_scenarios COMMAND mds_scenarios_test --gtest_filter=*S4*:*S6*:*S7*:*Partition*/2:*Detects*)
 set_tests_properties(mds_scenarios PROPERTIES LABELS real SKIP_RETURN_CODE 77 TIMEOUT 600)

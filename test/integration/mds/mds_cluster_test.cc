@@ -18,6 +18,7 @@
 #include "test/integration/mds/processes.h"
 #include "test/integration/mds/rpc.h"
 #include "test/support/etcd/etcd_cluster.h"
+#include "test/support/paths.h"
 
 namespace curvefs::test {
 namespace {
@@ -48,17 +49,28 @@ class MdsCluster : public testing::Test {
   void Start(size_t i) {
     std::string endpoints;
     for (const std::string& e : etcd_.endpoints()) endpoints += (endpoints.empty() ? "" : ",") + e;
-    auto line = processes_->Start(i, {CURVEFS_MDS,   "--etcd",
-                                      endpoints,     "--listen",
-                                      "127.0.0.1:0", "--metrics",
-                                      "127.0.0.1:0", "--cluster",
-                                      "test",        "--election-timeout",
-                                      "500ms",       "--lease-time",
-                                      "3s",          "--periodic-get-time",
-                                      "500ms",       "--get-timeout",
-                                      "2s",          "--heartbeat-interval",
-                                      "200ms",       "--unstable-after",
-                                      "2s",          "--offline-after",
+    auto line = processes_->Start(i, {ProgramPath("curvefs-mds"),
+                                      "--etcd",
+                                      endpoints,
+                                      "--listen",
+                                      "127.0.0.1:0",
+                                      "--metrics",
+                                      "127.0.0.1:0",
+                                      "--cluster",
+                                      "test",
+                                      "--election-timeout",
+                                      "500ms",
+                                      "--lease-time",
+                                      "3s",
+                                      "--periodic-get-time",
+                                      "500ms",
+                                      "--get-timeout",
+                                      "2s",
+                                      "--heartbeat-interval",
+                                      "200ms",
+                                      "--unstable-after",
+                                      "2s",
+                                      "--offline-after",
                                       "8s"});
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
     // The line is "mds listens on HOST:PORT, metrics on port N".
@@ -223,7 +235,7 @@ TEST_F(MdsCluster, ExportsLeadershipMetric) {
   }
 }
 
-#ifdef CURVEFS_METASERVER
+#if CURVEFS_RAFT
 // The MDS creates a new file system's copysets and root directory on real metaservers, even if the MDS leader
 // dies midway.
 TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
@@ -243,9 +255,9 @@ TEST_F(MdsCluster, CreatesAndMountsFileSystemDespiteFailover) {
     if (i == 2) processes_->Kill(leader_);
     const std::string dir = dir_ + "/metaserver" + std::to_string(i + 1);
     std::filesystem::create_directories(dir);
-    auto line =
-        processes_->Start(3 + i, {CURVEFS_METASERVER, "--dir", dir, "--listen", listen[i], "--id",
-                                  std::to_string(i + 1), "--grpc-listen", grpc[i], "--metrics", "off"});
+    auto line = processes_->Start(
+        3 + i, {ProgramPath("curvefs-metaserver"), "--dir", dir, "--listen", listen[i], "--id",
+                std::to_string(i + 1), "--grpc-listen", grpc[i], "--metrics", "off"});
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
   }
   proto::MountFsRequest mount;
@@ -293,7 +305,7 @@ TEST_F(MdsCluster, ReplacesFailedMetaserver) {
     const auto at = [&](size_t n) { return "127.0.0.1:" + std::to_string(ports[n]); };
     const std::string number = std::to_string(i);
     grpc[i] = at(2 * i - 1);
-    std::vector<std::string> args = {CURVEFS_METASERVER,
+    std::vector<std::string> args = {ProgramPath("curvefs-metaserver"),
                                      "--dir",
                                      dir_ + "/metaserver" + number,
                                      "--listen",
@@ -478,7 +490,7 @@ TEST_F(MdsCluster, ReplacesFailedMetaserver) {
 
 TEST(MdsProgram, RejectsInvalidOptions) {
   auto run = [](const std::string& flags) {
-    const int status = std::system((std::string(CURVEFS_MDS) + " " + flags + " 2>/dev/null").c_str());
+    const int status = std::system((ProgramPath("curvefs-mds") + " " + flags + " 2>/dev/null").c_str());
     return WEXITSTATUS(status);
   };
   EXPECT_EQ(run(""), 16) << "--etcd is required";

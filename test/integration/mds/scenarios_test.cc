@@ -24,6 +24,7 @@
 #include "test/integration/mds/rpc.h"
 #include "test/integration/mds/witness.h"
 #include "test/support/etcd/etcd_cluster.h"
+#include "test/support/paths.h"
 
 namespace curvefs::test {
 namespace {
@@ -115,12 +116,12 @@ class Scenario : public testing::Test {
     for (size_t j = 0; j < kMembers; ++j) endpoints += (j ? "," : "") + Network::Address(j) + ":2379";
     auto args = Network::On(kMembers + i);
     for (const std::string& arg :
-         {std::string(CURVEFS_MDS), std::string("--etcd"), endpoints, std::string("--listen"), MdsAddress(i),
-          std::string("--metrics"), Network::Address(kMembers + i) + ":8301", std::string("--cluster"),
-          std::string("test"), std::string("--election-timeout"), Text(times_.election),
-          std::string("--lease-time"), Text(times_.lease), std::string("--periodic-get-time"),
-          Text(times_.periodic_get), std::string("--get-timeout"), Text(times_.get),
-          std::string("--insecure")})
+         {ProgramPath("curvefs-mds"), std::string("--etcd"), endpoints, std::string("--listen"),
+          MdsAddress(i), std::string("--metrics"), Network::Address(kMembers + i) + ":8301",
+          std::string("--cluster"), std::string("test"), std::string("--election-timeout"),
+          Text(times_.election), std::string("--lease-time"), Text(times_.lease),
+          std::string("--periodic-get-time"), Text(times_.periodic_get), std::string("--get-timeout"),
+          Text(times_.get), std::string("--insecure")})
       args.push_back(arg);
     const auto line = processes_->Start(kMembers + i, args);
     ASSERT_TRUE(line.has_value()) << line.error().ToString();
